@@ -141,7 +141,7 @@ func testImport(t *testing.T, s *site) {
 	}
 
 	writeFile(t, s.dir, "people.csv", []byte("id;name;city\n1;Ana;Lima\n"))
-	const says = "line 1: columns id, name, city: want key and value, or --key-column NAME\n"
+	const says = "line 1: columns id, name, city: want key and value, or --key-column NAME; if there is no header, give all 3 names with --columns NAME,NAME,...\n"
 	if r := s.run("", "import", "people", "people.csv", "--create"); r.code != exitcode.Failed || r.stderr != "manykv: people.csv: "+says {
 		t.Errorf("got exit code %d and %q, want %q and no hint", r.code, r.stderr, says)
 	}

@@ -46,7 +46,9 @@ func (t *ttl) forAll(b *client.Bucket) expiring { return expiring{t.of(b), time.
 
 func (b expiring) ChangeMany(ctx context.Context, changes []kv.Change) error {
 	for i := range changes {
-		changes[i].TTL = cmp.Or(b.ttl, changes[i].TTL)
+		if changes[i].Do == kv.ChangeSet {
+			changes[i].TTL = cmp.Or(b.ttl, changes[i].TTL)
+		}
 	}
 	return b.Bucket.ChangeMany(ctx, changes)
 }

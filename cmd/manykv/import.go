@@ -60,13 +60,13 @@ primary, or moves meanwhile. A new bucket for a Redis server or dump gets one sl
 that, first run 'manykv bucket create BUCKET --spread'.
 
 The import stops at the first invalid or oversized pair, and at the first sign of missing or
-misread input, such as a cut row, a repeated key in chosen columns, or a row of totals. All
+misread input, such as a short row, a repeated key in a table, or a row of totals. All
 pairs before it are stored. If files or Redis keys are skipped, the import stores the others,
 lists what it has skipped, and fails. An empty source is an error too. Each error names the
-flag that accepts its cause: --accept, --quotes, --format or --allow-empty.
+flag that accepts its cause, such as --accept, --quotes or --allow-empty.
 
 Pairs may have an expiry: "expires":"2026-12-31T23:59:59Z", or "ttl":90 in seconds from now.
-Pairs that have already expired are skipped and counted. --ttl applies to all pairs, and
+A pair that has already expired deletes its key. --ttl applies to all pairs, and
 overrides the expiry in the file; --no-expiry ignores it. With --key-column alone, such a
 column is a part of the value and sets no expiry.
 

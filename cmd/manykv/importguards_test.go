@@ -41,6 +41,11 @@ func testMissingInput(t *testing.T, s *site) {
 	writeFile(t, s.dir, "twice.csv", []byte("id,price\na,1\na,2\n"))
 	writeFile(t, s.dir, "stray.csv", []byte("key,value\na,\"1\nb,2\nc,3\"\n"))
 	writeFile(t, s.dir, "sum.csv", []byte("id,price\na,1\nb,2\nTotal,3\n"))
+	writeFile(t, s.dir, "r.csv", []byte("id,price\n1,a,5\n"))
+	writeFile(t, s.dir, "psql.txt", []byte("key|value\na|1\n"))
+	writeFile(t, s.dir, "copy.tsv", []byte("a\tx\\ny\n"))
+	writeFile(t, s.dir, "dynamo.csv", []byte("key,value,ttl\na,1,2999999999\n"))
+	writeFile(t, s.dir, "excel.csv", []byte("key;value\ncaf\xe9;1\n"))
 	writeFile(t, s.dir, "nothing.csv", nil)
 	writeFile(t, s.dir, "linked/a", nil)
 	testkit.Must(t, os.Symlink("unmounted", filepath.Join(s.dir, "linked", "b")))
@@ -51,6 +56,10 @@ func testMissingInput(t *testing.T, s *site) {
 		{"twice.csv --key-column id", `line 3: the key "a" is in line 2 too`, "--accept repeated-keys"},
 		{"stray.csv", "line 2: ", "--quotes literal"},
 		{"sum.csv --key-column id", `line 4: the row "Total"`, "--accept totals"},
+		{"r.csv --key-column id", "line 2: the row has 3 cells", "--row-names"},
+		{"copy.tsv --columns key,value", "may begin an escape", "--quotes backslash"},
+		{"dynamo.csv", "looks like a date", "--expiry-as date"},
+		{"excel.csv", "not UTF-8", "--encoding windows-1252"},
 		{"nothing.csv", "no pairs", "--allow-empty"},
 		{"linked", "b: a broken link", "--accept skipped"},
 		{"table --format parquet", "part-1.parquet is empty", "--accept skipped"},
@@ -64,6 +73,17 @@ func testMissingInput(t *testing.T, s *site) {
 	s.expectRows("prices", rowsOf("old", 3))
 	s.run("id,price\nx,1\nx,2\n", "set-many", "plain", "--key-column", "id", "--value-column", "price").mustRefuse(t, "line 3", "--accept repeated-keys")
 	s.expect(0, "1", "get", "plain", "x")
+	s.must("", "import", "plain", "psql.txt", "--separator", "|")
+	s.expect(0, "1", "get", "plain", "a")
+
+	// The last write of a key wins, even if it has expired.
+	const past = "2020-01-01T00:00:00Z"
+	s.must("key,value,expires\na,2,"+past+"\nx,3,"+past+"\nx,4,\n", "set-many", "plain", "--accept", "repeated-keys")
+	s.expect(0, "4", "get", "plain", "x")
+	s.must("key,value,expires\nx,5,\nx,6,"+past+"\n", "import", "plain", "-", "--accept", "repeated-keys")
+	s.expect(0, "", "keys", "plain", "--prefix", "a")
+	s.expect(0, "", "keys", "plain", "--prefix", "x")
+
 	s.run("", "import", "plain", "cut.csv", "--accept", "all").mustFail(t, exitcode.Misused, "repeated-keys")
 }
 

@@ -320,7 +320,7 @@ const redisPassword = "REDISCLI_AUTH"
 func importRedis(cmd *cobra.Command, t *cli, bucket string, o *importOptions) error {
 	for _, name := range []string{
 		"verify", "verify-only", "verify-addr", "follow",
-		"format", "key-column", "value-column", "quotes", "references", "no-expiry",
+		"format", "key-column", "value-column", "columns", "row-names", "separator", "quotes", "encoding", "references", "expiry-as", "no-expiry",
 	} {
 		if cmd.Flags().Changed(name) {
 			return exitcode.Usagef("--%s is for a SOURCE, not for --from", name)

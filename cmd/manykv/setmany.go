@@ -29,9 +29,10 @@ objects. As in 'manykv import', a sign of missing or misread input is an error u
 --accept names it.
 
 --ttl sets the expiry of all pairs. Without it, pairs on standard input may have their own:
-"ttl":90 in seconds, or "expires" with a time. Pairs that have already expired are skipped.
+"ttl":90 in seconds, or "expires" with a time. A pair that has already expired deletes its key.
 
-If a key occurs more than once, the last value wins, but in chosen columns that is an error.
+If a key occurs more than once, the last value wins, but in a table or with chosen fields
+that is an error.
 Standard input may be of any length. It is sent in calls of at most 1,000 keys and 4 MiB,
 one after the other, until one fails. A batch is not atomic: after a failure, the command
 reports how many keys were applied, were not applied or have an unknown outcome, and names

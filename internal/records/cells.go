@@ -87,14 +87,14 @@ func csvCells(key string, item *kv.Item) (keyCell, value, encoding string, err e
 			fields, _ := kv.DecodeHash(item.Value) // ValueText has checked it
 			value, encoding = string(objectOf(fields, base64.StdEncoding.EncodeToString)), asHash+" "+asBase64
 		}
-	} else if isFormula(value) && !negative.MatchString(value) || suspectValue([]byte(value)) != nil {
+	} else if isFormula(value) && !negative.MatchString(value) || value == nullCell || suspectValue([]byte(value)) != "" {
 		value = inert(QuotedKey(value))
 		if len(value) > MaxText { // escapes take more room than base64
 			value, encoding = QuotedKey(base64.StdEncoding.EncodeToString(item.Value)), asBase64
 		}
 		encoding += " " + asJSON
 	}
-	if key == "" || isFormula(key) || suspectKey(key) != nil || slices.Contains(exportHeader, folded(key)) {
+	if key == "" || key == nullCell || isFormula(key) || suspectKey(key) != "" || slices.Contains(exportHeader, folded(key)) {
 		key, encoding = inert(QuotedKey(key)), encoding+" "+asJSONKey
 	}
 	return key, value, strings.TrimSpace(encoding), nil

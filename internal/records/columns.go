@@ -47,15 +47,26 @@ func (o *Options) missingColumn(names []string) error {
 
 // Check returns an error if the options contradict each other.
 func (o Options) Check() error {
+	if o.describesTable() && o.Format != "" && o.Format != CSV {
+		return fmt.Errorf("--columns, --row-names and --separator are for the format %s, not for %s", CSV, o.Format)
+	}
+	if o.Columns != nil && o.RowNames {
+		return errors.New("--row-names is for a table with a header, and --columns for one without")
+	}
 	if o.chosen() && o.Format != "" && o.Format != NDJSON && o.Format != CSV && o.Format != Parquet {
-		return fmt.Errorf("the format %s has no columns to choose, want %s, %s or %s", o.Format, CSV, Parquet, NDJSON)
+		return fmt.Errorf("--key-column and --value-column: the format %s has no columns to choose, want %s, %s or %s", o.Format, CSV, Parquet, NDJSON)
 	}
 	return nil
 }
 
-// format returns the format given, or the one implied by named columns; "" if neither.
+// describesTable reports whether the caller has said how a table of text is laid out.
+func (o *Options) describesTable() bool { return o.Columns != nil || o.RowNames || o.Separator != 0 }
+
+// format returns the format given, or the one that other options imply; "" if neither.
 func (o *Options) format(isJSON bool) Format {
 	switch {
+	case o.describesTable():
+		return CSV
 	case o.Format != "" || !o.chosen():
 		return o.Format
 	case isJSON:
@@ -125,13 +136,13 @@ func (r *jsonReader) chosenPair(o *object) (string, []byte, error) {
 		if w := findWrapped(o.fields, 1, false); o.top && w.path != "" {
 			err = fmt.Errorf("%w; %s", err, w.advice())
 		}
-		return "", nil, err
+		return "", nil, r.asked.skip("%w", err)
 	}
 	name := key.text
 	if strings.IndexByte("{[n", key.kind) >= 0 {
 		id := mongoID.FindSubmatch(name)
 		if id == nil {
-			return "", nil, fmt.Errorf("%q is %.40s, want text, a number, true or false", key.name, key.text)
+			return "", nil, r.asked.skip("%q is %.40s, want text, a number, true or false", key.name, key.text)
 		}
 		name = id[1]
 	}
@@ -162,10 +173,10 @@ func (r *jsonReader) chosenPair(o *object) (string, []byte, error) {
 func (r *jsonReader) chosenValue(o *object, key *field) ([]byte, error) {
 	value, err := o.named(r.asked.ValueColumn)
 	if err != nil {
-		return nil, err
+		return nil, r.asked.skip("%w", err)
 	}
 	if value.kind == 'n' {
-		return nil, fmt.Errorf("%q: %w", value.name, errNull)
+		return nil, r.asked.skip("%q: %w", value.name, errNull)
 	}
 	encoded := folded(value.name) == encodedColumn
 	var ignored []string
@@ -199,8 +210,11 @@ func (r *jsonReader) firstWarning(name string) bool {
 	return true
 }
 
-// named returns the field with the given name, ignoring case.
+// named returns the field with the given name, ignoring case unless one matches exactly.
 func (o *object) named(name string) (found *field, err error) {
+	if exact := o.field(name); exact != nil {
+		return exact, nil
+	}
 	for i := range o.fields {
 		switch f := &o.fields[i]; {
 		case folded(f.name) != folded(name):

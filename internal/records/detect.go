@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"regexp"
 	"unicode/utf8"
 )
@@ -11,6 +12,15 @@ import (
 // startsJSON matches the beginning of all JSON formats. get-many prints null for a
 // missing key.
 var startsJSON = regexp.MustCompile(`^([{\[]|null(\s|$))`)
+
+// consulExport matches how `consul kv export` begins. Its fields alone do not identify it: a dump of memcached has the
+// same ones, but its values are not base64.
+var consulExport = regexp.MustCompile(`^\[\r?\n\t\{\r?\n\t\t"key": `)
+
+// startsConsulExport reports whether the text is laid out like the output of `consul kv export`.
+func (t *text) startsConsulExport() bool {
+	return t.peek() == '[' && consulExport.Match(t.ahead(len("[\r\n\t{\r\n\t\t\"key\": ")))
+}
 
 // separatorLine matches the line that tells Excel a table's separator.
 var separatorLine = regexp.MustCompile(`^(?i)sep=[,;\t][\r\n]`)
@@ -43,7 +53,8 @@ func (r *reader) recognise() (Format, error) {
 	case bytes.ContainsAny(line, separators):
 		return "", r.noHeader()
 	default:
-		return "", r.t.errorAt(number, `got %.40q, want JSON like {"key":"k","value":"v"}, a table with the header key,value, or lines like NAME=VALUE`, line)
+		err := fmt.Errorf(`got %.40q, want JSON like {"key":"k","value":"v"}, a table with the header key,value, or lines like NAME=VALUE`, line)
+		return "", r.t.errorAt(number, "%w", r.asked.advise(err, "%s", separatorAdvice(head)))
 	}
 }
 

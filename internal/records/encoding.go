@@ -9,15 +9,28 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/klauspost/compress/zstd"
+	"golang.org/x/text/encoding/charmap"
 )
 
 // maxWindow limits the window of a zstd stream, and thus the memory for decoding it, to what the
 // zstd program accepts without --long.
 const maxWindow = 128 << 20
+
+// ParseEncoding parses the name of an encoding with one byte for each character. The decoders of the others would
+// silently replace invalid bytes.
+func ParseEncoding(name string) (*charmap.Charmap, error) {
+	for _, e := range charmap.All {
+		if c, ok := e.(*charmap.Charmap); ok && strings.EqualFold(name, strings.ReplaceAll(c.String(), " ", "-")) {
+			return c, nil
+		}
+	}
+	return nil, fmt.Errorf("%q, want a name like windows-1252, iso-8859-1, koi8-r or macintosh; convert other encodings with iconv", name)
+}
 
 // open returns an input as UTF-8 text. It detects compression and encoding from the first bytes, not the
 // file's name.
@@ -78,6 +91,7 @@ func decode(t *text, b *bufio.Reader) (*text, error) {
 	case isBinary(head):
 		return nil, errBinary
 	}
+	t.marked = marks > 0
 	_, err := b.Discard(marks)
 	return t, err
 }

@@ -19,6 +19,26 @@ const (
 	expirationTTLField = "expiration_ttl"
 )
 
+// ExpiryAs says what a number means in one of these fields.
+type ExpiryAs string
+
+// The meanings of such a number.
+const (
+	ExpiryAsDate     ExpiryAs = "date"     // seconds since 1970
+	ExpiryAsDuration ExpiryAs = "duration" // seconds from the time of reading
+)
+
+// ParseExpiryAs parses the name of a meaning.
+func ParseExpiryAs(name string) (ExpiryAs, error) {
+	if as := ExpiryAs(name); as == ExpiryAsDate || as == ExpiryAsDuration {
+		return as, nil
+	}
+	return "", fmt.Errorf("%q, want %s or %s", name, ExpiryAsDate, ExpiryAsDuration)
+}
+
+// likelyDate divides the numbers that are likely dates from likely durations: 30 years, or the end of 1999.
+const likelyDate = 30 * 365 * 24 * 60 * 60
+
 // isExpiry reports whether a field or column with this name says when a pair expires.
 func isExpiry(name string) bool {
 	return name == expiresField || name == ttlField || name == expirationField || name == expirationTTLField
@@ -28,12 +48,12 @@ func isExpiry(name string) bool {
 // mean something else.
 func (o *Options) skipsExpiry() bool { return o.IgnoreExpiry && o.chosen() }
 
-// orNoExpiry adds the way out to an error about such a column.
+// orNoExpiry adds the way out to an error about an expiry, or drops the error if the caller has taken it.
 func (o *Options) orNoExpiry(err error) error {
-	if err == nil || !o.chosen() {
-		return err
+	if err == nil || o.IgnoreExpiry {
+		return nil
 	}
-	return fmt.Errorf("%w; --no-expiry ignores it", err)
+	return o.advise(err, "--no-expiry ignores it")
 }
 
 // warnIfExpiry warns if a column that becomes a part of the values looks as if it set their expiry.
@@ -56,7 +76,9 @@ func (o *Options) override(r *Record) {
 }
 
 // timeLayouts are the common ways to write a time with its zone.
-var timeLayouts = []string{time.RFC3339Nano, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02 15:04:05Z0700"}
+var timeLayouts = []string{
+	time.RFC3339Nano, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02 15:04:05Z0700", "2006-01-02 15:04:05Z07",
+}
 
 func parseTime(text string) (at time.Time, err error) {
 	for _, layout := range timeLayouts {
@@ -68,26 +90,61 @@ func parseTime(text string) (at time.Time, err error) {
 }
 
 // parseExpiry parses the value of one of these fields.
-func parseExpiry(name, text string) (time.Time, error) {
+func (o *Options) parseExpiry(name, text string) (time.Time, error) {
 	text = strings.TrimSpace(text)
-	now := time.Now()
-	latest := now.Add(kv.MaxTTL)
-	if name == expiresField {
-		expiry, err := parseTime(text)
-		if err != nil || expiry.IsZero() {
-			return expiry, fmt.Errorf("%q is %.40q, want a time like 2026-12-31T23:59:59Z", name, text)
+	seconds, err := strconv.ParseFloat(text, 64)
+	isNumber := err == nil
+	switch {
+	case isNumber && o.ExpiryAs != "":
+		return secondsAs(o.ExpiryAs, name, text)
+	case name == expiresField:
+		expiry, err := parseExpires(text)
+		if isNumber {
+			err = o.advise(err, expiryAsAdvice)
 		}
-		if expiry.After(latest) {
-			return expiry, fmt.Errorf("%q is %s, want at most 100 years from now, or nothing for a pair that never expires", name, text)
-		}
-		return expiry, nil
+		return expiry, err
 	}
-	since, want := now, fmt.Sprintf("seconds, more than 0 and at most %d (100 years)", kv.MaxTTL/time.Second)
+
+	as, likely := ExpiryAsDuration, ExpiryAsDuration
 	if name == expirationField {
+		as = ExpiryAsDate
+	}
+	if seconds > likelyDate {
+		likely = ExpiryAsDate
+	}
+
+	// DynamoDB's ttl is a date, for example. An API has no flags, and defines its fields itself.
+	expiry, err := secondsAs(as, name, text)
+	if err == nil && as != likely && !o.NoFlags && !o.keysOnly {
+		err = fmt.Errorf("%q is %s, which looks like a %s, want a %s; %s", name, text, likely, as, expiryAsAdvice)
+	}
+	return expiry, err
+}
+
+const expiryAsAdvice = "use --expiry-as date for seconds since 1970, or --expiry-as duration for seconds from now"
+
+// parseExpires parses a time with its zone.
+func parseExpires(text string) (time.Time, error) {
+	expiry, err := parseTime(text)
+	if err != nil || expiry.IsZero() {
+		return expiry, fmt.Errorf("%q is %.40q, want a time like 2026-12-31T23:59:59Z", expiresField, text)
+	}
+	if time.Until(expiry) > kv.MaxTTL {
+		return expiry, fmt.Errorf("%q is %s, want at most 100 years from now, or nothing for a pair that never expires", expiresField, text)
+	}
+	return expiry, nil
+}
+
+// secondsAs parses a number of seconds in the field with a name.
+func secondsAs(as ExpiryAs, name, text string) (time.Time, error) {
+	now := time.Now()
+	since, want := now, fmt.Sprintf("seconds, more than 0 and at most %d (100 years)", kv.MaxTTL/time.Second)
+	if as == ExpiryAsDate {
 		since, want = time.Unix(0, 0), "seconds since 1970, at most 100 years from now"
 	}
+
 	seconds, err := strconv.ParseFloat(text, 64)
-	if err != nil || !(seconds > 0 && seconds <= latest.Sub(since).Seconds()) {
+	if err != nil || !(seconds > 0 && seconds <= now.Add(kv.MaxTTL).Sub(since).Seconds()) {
 		return time.Time{}, fmt.Errorf("%q is %.40q, want %s", name, text, want)
 	}
 	return since.Add(time.Duration(seconds * float64(time.Second))), nil
@@ -97,7 +154,8 @@ func parseExpiry(name, text string) (time.Time, error) {
 func (r *jsonReader) expiry(o *object) (expiry time.Time, err error) {
 	switch {
 	case r.format == RedisDump:
-		return redisExpiry(string(o.field(ttlField).text))
+		expiry, err = redisExpiry(string(o.field(ttlField).text))
+		return expiry, r.asked.orNoExpiry(err)
 	case r.format != NDJSON:
 		return expiry, nil
 	}
@@ -109,10 +167,10 @@ func (r *jsonReader) expiry(o *object) (expiry time.Time, err error) {
 		switch {
 		case !expiry.IsZero():
 			err = fmt.Errorf("%q and another field say when the pair expires: want one of them", f.name)
-		case f.name == ttlField && o.format() == RedisDump: // read with chosen fields
+		case f.name == ttlField && o.isRedisDump(): // read with chosen fields
 			expiry, err = redisExpiry(string(f.text))
 		default:
-			expiry, err = parseExpiry(folded(f.name), string(f.text))
+			expiry, err = r.asked.parseExpiry(folded(f.name), string(f.text))
 		}
 		if err != nil {
 			return expiry, r.asked.orNoExpiry(err)
@@ -139,6 +197,6 @@ func redisExpiry(ttl string) (time.Time, error) {
 	case "0", "-2": // less than half a second was left, or nothing
 		return time.Now(), nil
 	default:
-		return parseExpiry(ttlField, ttl)
+		return secondsAs(ExpiryAsDuration, ttlField, ttl)
 	}
 }

@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +26,15 @@ var lasting = []struct {
 	{`{"key":"k","value":"v","expiration_ttl":3600}`, time.Time{}, time.Hour},
 	{`{"key":"k","value":"v","expiration_ttl":3600,"expiration":1999999999}`, time.Time{}, -1},
 	{`{"key":"k","value":"v","version":7,"ttl":0.25}`, time.Time{}, 250 * time.Millisecond},
-	{`{"key":"k","value":"v","ttl":3153600000}`, time.Time{}, kv.MaxTTL},
+	{`{"key":"k","value":"v","ttl":946080000}`, time.Time{}, likelyDate * time.Second},
+	{`{"key":"k","value":"v","ttl":946080001}`, time.Time{}, -1},
+	{`{"key":"k","value":"v","expiration_ttl":1999999999}`, time.Time{}, -1},
+	{`{"key":"k","value":"v","expiration":3600}`, time.Time{}, -1},
+	{"key,value,ttl\nk,v,1999999999\n", time.Time{}, -1},
+	{"key,value,expiration\nk,v,20261231\n", time.Time{}, -1},
+	{"key\tvalue\texpires\nk\tv\t2027-01-01 01:59:59.125+02\n", time.Date(2026, 12, 31, 23, 59, 59, 125e6, time.UTC), 0},
+	{"key\tvalue\texpires\nk\tv\t\\N\n", time.Time{}, 0},
+	{`{"db":0,"key":"k","ttl":3153600000,"type":"string","value":"v"}`, time.Time{}, kv.MaxTTL},
 	{`{"key":"k","value":"v","expires":null}`, time.Time{}, 0},
 	{"key,expires,value\nk,2026-12-31 ,v\n", time.Time{}, -1},
 	{"key,expires,value\nk,2026-12-31T23:59:59Z,v\n", time.Date(2026, 12, 31, 23, 59, 59, 0, time.UTC), 0},
@@ -61,7 +70,7 @@ func TestPairsExpireAsTheFileSays(t *testing.T) {
 				earliest, latest = time.Time{}, time.Time{}
 			}
 			switch {
-			case (failed != nil) != (c.ttl < 0):
+			case (failed != nil) != (c.ttl < 0 && !ignored):
 				t.Errorf("%s: got %v", c.text, failed)
 			case failed != nil:
 				if text := failed.Error(); !strings.Contains(text, `key "k": `) || !strings.Contains(text, "want ") {
@@ -69,6 +78,24 @@ func TestPairsExpireAsTheFileSays(t *testing.T) {
 				}
 			case got.Key != "k" || string(got.Value) != "v" || got.Expiry.Before(earliest) || got.Expiry.After(latest):
 				t.Errorf("%s, %+v: got %+v, want an end from %v to %v", c.text, o, got, earliest, latest)
+			}
+		}
+	}
+}
+
+func TestTheCallerSaysWhatANumberMeans(t *testing.T) {
+	const seconds = 1999999999
+	for _, name := range []string{ttlField, expirationField, expirationTTLField, expiresField} {
+		for _, text := range []string{`{"key":"k","value":"v","%s":%d}`, "key,value,%s\nk,v,%d\n"} {
+			text := fmt.Sprintf(text, name, seconds)
+			got, err := first(text, Options{ExpiryAs: ExpiryAsDate})
+			if err != nil || got.Expiry.Unix() != seconds || got.Relative {
+				t.Errorf("%q as a date: got %+v, %v", text, got, err)
+			}
+
+			got, err = first(text, Options{ExpiryAs: ExpiryAsDuration})
+			if err != nil || time.Until(got.Expiry).Round(time.Hour) != (seconds*time.Second).Round(time.Hour) {
+				t.Errorf("%q as a duration: got %+v, %v", text, got, err)
 			}
 		}
 	}

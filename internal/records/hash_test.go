@@ -72,7 +72,6 @@ func TestOnlyHashesAreReadAsHashes(t *testing.T) {
 		{`{"fields":{"a":"b"},"type":"hash"}`, "", kv.TypeString, `{"a":"b"}`},
 		{`{"key":"k","type":"hash","fields":{"a":"b"}}`, "key", kv.TypeString, `{"type":"hash","fields":{"a":"b"}}`},
 		{"key,type,fields\nk,hash,x\n", "key", kv.TypeString, `{"type":"hash","fields":"x"}`},
-		{`{"key":"k","ttl":-1,"type":"string","value":"v","fields":{"a":"b"}}`, "", kv.TypeString, "v"},
 	} {
 		if got, err := first(c.text, Options{KeyColumn: c.column}); err != nil || got.Type != c.of || string(got.Value) != c.want {
 			t.Errorf("%s: got the %v %q, %v, want the %v %q", c.text, got.Type, got.Value, err, c.of, c.want)
@@ -86,7 +85,8 @@ func TestWrongHashes(t *testing.T) {
 		`"fields":["a","b"]`:                                "at least one field",
 		`"fields":{"a":"1","\u0061":"2"}`:                   `line 1: duplicate field "a"`,
 		`"fields":{"a":null}`:                               "is null",
-		`"fields":{"a":"b"},"value":"v"`:                    "fields key, fields, value",
+		`"fields":{"a":"b"},"value":"v"`:                    `unknown field "fields"`,
+		`"fields":{},"type":"string","value":"v","ttl":-1`:  `unknown field "fields"`,
 		`"fields":{"a":"b"},"type":"list"`:                  `want "hash"`,
 		`"fields":{"a":"b"},"fields_base64":{}`:             "want either",
 		`"fields_base64":{"?":""}`:                          "is not base64",

@@ -4,16 +4,59 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
-	"unicode"
 )
 
-// names returns the row's folded cells if it is a header, with names for the columns of
+// ParseSeparator parses the character between the cells of a table.
+func ParseSeparator(text string) (byte, error) {
+	if text == `\t` {
+		return '\t', nil
+	}
+	if len(text) != 1 || !strings.Contains(separators+" |:^~\x01\x1f", text) {
+		return 0, fmt.Errorf(`%q, want \t, a space, or one of , ; | : ^ ~`, text)
+	}
+	return text[0], nil
+}
+
+// separators returns the characters that may separate the cells.
+func (o *Options) separators() []byte {
+	if o.Separator != 0 {
+		return []byte{o.Separator}
+	}
+	return []byte(separators)
+}
+
+// position returns what a column without a name is called.
+func position(i int) string { return "#" + strconv.Itoa(i+1) }
+
+// name returns the name that the row gives a column. For a blank cell, it is the position if the caller has chosen
+// that, and otherwise "". Other columns have no position, or the first row of a table without a header would be lost.
+func (c *table) name(i int) string {
+	name := strings.TrimSpace(string(c.at(i)))
+	if name == "" && c.asked.Needs(position(i)) {
+		return position(i)
+	}
+	return name
+}
+
+// nextHeader reads a row that may be the header.
+func (c *table) nextHeader() (bool, error) {
+	ok, err := c.next()
+	if c.asked.RowNames {
+		c.ends = slices.Insert(c.ends, 0, 0)
+	}
+	return ok, err
+}
+
+// names returns the row's folded names if it is a header, with names for the columns of
 // keys and values; otherwise nil.
 func (c *table) names() map[string]bool {
 	names := make(map[string]bool)
-	for _, cell := range c.cells() {
-		names[folded(cell)] = true
+	for i := range c.ends {
+		if name := c.name(i); name != "" {
+			names[folded(name)] = true
+		}
 	}
 	value := names[folded(c.asked.ValueColumn)]
 	switch {
@@ -28,33 +71,63 @@ func (c *table) names() map[string]bool {
 	return names
 }
 
-// isHeaderAgain reports whether the row is a repeated header, as between two concatenated
-// files.
-func (c *table) isHeaderAgain() bool {
-	if !c.header[folded(string(c.at(c.key)))] {
-		return false
+// checkHeaderAgain refuses a repeated header, as between two concatenated files.
+func (c *table) checkHeaderAgain() error {
+	keyCell := c.at(c.key)
+	couldBe := len(keyCell) == 0 || c.header[folded(string(keyCell))] || len(c.ends) < c.columns
+	if !couldBe {
+		return nil
 	}
+	if slices.EqualFunc(c.cells(), c.titles, strings.EqualFold) {
+		return c.asked.skip("a second header, as between two concatenated files")
+	}
+
+	// The rows after such a header would be misread, so it cannot simply be left out.
 	names := c.names()
 	for name := range names {
 		if !c.header[name] {
-			return false
+			return nil
 		}
 	}
-	return names != nil
+	if names == nil {
+		return nil
+	}
+	return c.asked.Refuse(SuspectCells, "a second header with other columns, unless it is a pair: import the two tables separately")
 }
 
 // findSeparator returns the separator that finds a header earliest in the first rows; 0 if none does.
 func findSeparator(head []byte, asked Options) (found byte) {
-	line := 0
-	for _, separator := range []byte(separators) {
+	line, cells := 0, 0
+	for _, separator := range asked.separators() {
 		c := table{t: lineText(head, 1), separator: separator, asked: asked}
 		for range maxTitles + 1 {
-			if ok, err := c.next(); !ok || err != nil || found != 0 && c.line >= line {
+			if ok, err := c.nextHeader(); !ok || err != nil || found != 0 && c.line > line {
 				break
 			}
-			if c.names() != nil {
-				found, line = separator, c.line
+
+			// With row names as keys, even an undivided line would do as a header.
+			wider := asked.RowNames && len(c.ends) > cells
+			if (found == 0 || c.line < line || wider) && c.names() != nil {
+				found, line, cells = separator, c.line, len(c.ends)
 			}
+		}
+	}
+	return found
+}
+
+// fittingSeparator returns the separator that divides the first row into the columns that the caller has named; 0 if
+// none or several do.
+func fittingSeparator(head []byte, asked Options) (found byte) {
+	for _, separator := range asked.separators() {
+		c := table{t: lineText(bytes.TrimLeft(head, "\r\n"), 1), separator: separator, asked: asked}
+		ok, err := c.next()
+		fits := ok && err == nil && len(c.ends) == len(asked.Columns)
+		switch {
+		case !fits && asked.Separator == 0:
+		case found != 0:
+			return 0
+		default:
+			found = separator
 		}
 	}
 	return found
@@ -65,7 +138,7 @@ func findSeparator(head []byte, asked Options) (found byte) {
 func (c *table) skipTitles() (found bool, err error) {
 	widest, widestLine := 0, 0 // among the rows since the last empty one
 	for {
-		if ok, err := c.next(); !ok || err != nil {
+		if ok, err := c.nextHeader(); !ok || err != nil {
 			return false, err
 		}
 		c.header = c.names()
@@ -76,8 +149,8 @@ func (c *table) skipTitles() (found bool, err error) {
 		case filled == 0:
 			widest = 0
 		case filled == 1:
-		case !c.asked.chosen():
-			return false, c.t.errorAt(c.line, "a row with several cells above the header with key and value: remove it, or the header if that is not one")
+		case !c.asked.chosen() && !c.asked.Accepts(Skipped):
+			return false, c.t.errorAt(c.line, "%w", c.asked.skip("a row with several cells above the header with key and value"))
 		default:
 			c.asked.warnf("line %d: ignoring a row above the header", c.line)
 			if filled > widest {
@@ -93,125 +166,56 @@ func (c *table) skipTitles() (found bool, err error) {
 	return true, nil
 }
 
+// assumeHeader makes the row a header with the names that the caller has given.
+func (c *table) assumeHeader() (found bool, err error) {
+	c.line, c.quotedCell = c.t.line, -1
+	for _, name := range c.asked.Columns {
+		c.buf = append(c.buf, strings.TrimSpace(name)...)
+		c.ends = append(c.ends, len(c.buf))
+	}
+
+	c.header = c.names()
+	if c.header == nil {
+		return false, fmt.Errorf("--columns: %w", c.asked.missingColumn(c.asked.Columns))
+	}
+	return true, nil
+}
+
 // readHeader reads the header, and the titles above it.
 func (c *table) readHeader() error {
-	if found, err := c.skipTitles(); !found {
+	find := c.skipTitles
+	if c.asked.Columns != nil {
+		find = c.assumeHeader
+	}
+	if found, err := find(); !found {
 		return err
 	}
+
 	c.spaced = len(c.ends) > 1
 	var columns []column
 	for i := range c.ends {
-		name := string(c.at(i))
-		c.spaced = c.spaced && (i == 0 || strings.HasPrefix(name, " "))
-		trimmed := strings.TrimSpace(name)
-		c.padded = c.padded || trimmed != name
-		if trimmed != "" {
-			columns = append(columns, column{i, trimmed})
+		cell := string(c.at(i))
+		c.spaced = c.spaced && (i == 0 || strings.HasPrefix(cell, " "))
+		c.padded = c.padded || strings.TrimSpace(cell) != cell
+		if name := c.name(i); name != "" {
+			columns = append(columns, column{i, name})
 		}
 	}
 	c.named = make([]bool, columns[len(columns)-1].at+1)
 	for _, found := range columns {
 		c.named[found.at] = true
 	}
+
 	var err error
 	if c.layout, err = newLayout(c.asked, columns); err != nil {
 		return c.t.errorAt(c.line, "%w", err)
 	}
-	c.columns = len(c.ends)
-	if c.encoding >= 0 && c.asked.Quotes == LiteralQuotes {
+	c.columns, c.titles = len(c.ends), c.cells()
+	if c.encoding >= 0 && c.asked.Quotes != "" && c.asked.Quotes != CSVQuotes {
 		return c.t.errorAt(c.line, "'manykv export' wrote this file, so import it without --quotes")
 	}
 	if c.encoding >= 0 || c.quotedCell >= 0 { // the file's writer is known to quote
 		c.asked.Quotes = CSVQuotes
 	}
 	return nil
-}
-
-// maxListed limits the columns listed in an error.
-const maxListed = 30
-
-// nameList formats names for an error.
-func nameList(names []string) string {
-	odd := func(r rune) bool { return r == ',' || !unicode.IsPrint(r) }
-	var shown []string
-	for _, name := range names[:min(len(names), maxListed)] {
-		name = fmt.Sprintf("%.40s", name)
-		if strings.ContainsFunc(name, odd) {
-			name = fmt.Sprintf("%q", name)
-		}
-		shown = append(shown, name)
-	}
-	if more := len(names) - len(shown); more > 0 {
-		shown = append(shown, fmt.Sprintf("and %d more", more))
-	}
-	return strings.Join(shown, ", ")
-}
-
-// likelyHeader returns the widest of the first rows, without blank cells, and its line.
-// It assumes the separator that gives the most rows of equal length.
-func likelyHeader(head []byte) (names []string, line int) {
-	bestRows, bestCells := 0, 0 // for the best separator: rows of the same length, and the cells in each
-	for _, separator := range []byte(separators) {
-		c := table{t: lineText(head, 1), separator: separator}
-		alike := 0
-		cells := 0
-		widest := 0
-		var found []string
-		foundAt := 0
-		for range maxTitles + 1 {
-			if ok, err := c.next(); !ok || err != nil {
-				break
-			}
-			if cells == 0 && len(c.ends) > 1 {
-				cells = len(c.ends)
-			}
-			if len(c.ends) == cells {
-				alike++
-			}
-			if width := c.width(); width > max(widest, 1) {
-				widest = width
-				found = c.cells()
-				foundAt = c.line
-			}
-		}
-		if found != nil && (alike > bestRows || alike == bestRows && cells > bestCells) {
-			bestRows = alike
-			bestCells = cells
-			names = found
-			line = foundAt
-		}
-	}
-	return names, line
-}
-
-// checkFirstLines returns an error if a line that could be the header is not UTF-8, which hides the header.
-func checkFirstLines(head []byte) error {
-	lines := lineText(head[:bytes.LastIndexAny(head, "\r\n")+1], 1) // the head may end within a character
-	for range maxTitles + 1 {
-		if _, _, err := lines.nextLine(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// noHeader returns the error about a table without the wanted columns.
-func (r *reader) noHeader() error {
-	head := r.t.ahead(readSize)
-	if err := checkFirstLines(head); err != nil {
-		return err
-	}
-	names, line := likelyHeader(head)
-	nameless := func(name string) bool { return !strings.ContainsFunc(name, unicode.IsLetter) }
-	key := r.asked.keyColumn()
-	switch {
-	case len(names) == 0 && r.asked.chosen():
-		return r.t.errorf("no table with the column %q and another one: want a header above the rows, with names separated by ',', ';' or a tab", key)
-	case len(names) == 0:
-		return r.t.errorf("a table without a header: want a first row like key,value (values alone, as redis-cli --csv mget prints them, have no keys)")
-	case !r.asked.chosen() && slices.ContainsFunc(names, nameless):
-		return r.t.errorAt(line, "a table without a header, or with the columns %s: want key and value%s", nameList(names), r.asked.orColumn())
-	default:
-		return r.t.errorAt(line, "%w", r.asked.missingColumn(names))
-	}
 }

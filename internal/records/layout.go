@@ -33,21 +33,26 @@ type layout struct {
 func newLayout(asked Options, columns []column) (layout, error) {
 	l := layout{asked: asked, key: -1, value: -1, expires: -1, encoding: -1}
 	seen := make(map[string]bool)
-	// Names ignore case, unless that would confuse two columns of a table that tells them apart.
+	// Names ignore case, unless that would confuse two columns.
 	shadowed := func(found column, wanted string) bool {
-		return asked.caseSensitive && folded(found.name) == folded(wanted) && found.name != wanted &&
+		return folded(found.name) == folded(wanted) && found.name != wanted &&
 			slices.ContainsFunc(columns, func(c column) bool { return c.name == wanted })
 	}
 	for _, found := range columns {
 		name := folded(found.name)
 		isKey := name == folded(asked.keyColumn()) && !shadowed(found, asked.keyColumn())
 		isValue := asked.isValue(name) && !shadowed(found, cmp.Or(asked.ValueColumn, "value"))
+		without := l
 		as, err := l.take(found, isKey, isValue)
 		if err != nil {
 			return l, fmt.Errorf("the column %q of the header: %w", found.name, err)
 		}
 		if as != "" && seen[as] {
-			return l, fmt.Errorf("the column %q of the header is a duplicate", found.name)
+			if !asked.Accepts(Skipped) {
+				return l, asked.skip("the column %q of the header is a duplicate", found.name)
+			}
+			l = without
+			l.ignored = append(l.ignored, found.name)
 		}
 		seen[as] = true
 	}
@@ -81,20 +86,15 @@ func (l *layout) take(found column, isKey, isValue bool) (as string, err error) 
 	case name == PandasIndex:
 		l.ignored = append(l.ignored, found.name)
 	case o.chosen() && o.ValueColumn == "":
-		l.others, as = append(l.others, found), name
-		if o.caseSensitive {
-			as = "member " + found.name
-		}
+		l.others, as = append(l.others, found), "member "+found.name
 	case isExpiry(name) && !o.skipsExpiry():
 		l.expires = found.at
 		l.expiresAs = name
 		as = expiresField
 	case o.chosen():
 		l.ignored = append(l.ignored, found.name)
-	case o.keysOnly:
-		return "", errColumn
 	default:
-		return "", fmt.Errorf("%w; --value-column NAME takes one and leaves the others out", errColumn)
+		return "", o.advise(errColumn, "to leave the others out, use --value-column value; to keep them in JSON objects, use --key-column key")
 	}
 	return as, nil
 }
@@ -124,6 +124,6 @@ func (l *layout) expiry(text string) (time.Time, error) {
 	if folded(text) == "" {
 		return time.Time{}, nil
 	}
-	expiry, err := parseExpiry(l.expiresAs, text)
+	expiry, err := l.asked.parseExpiry(l.expiresAs, text)
 	return expiry, l.asked.orNoExpiry(err)
 }

@@ -62,14 +62,27 @@ func (o *object) maybeAnswer() bool {
 	})
 }
 
-// format returns the format that the object's fields suggest.
-func (o *object) format() Format {
+// hasOnly reports whether the object has no other fields than these.
+func (o *object) hasOnly(names ...string) bool {
+	return !slices.ContainsFunc(o.fields, func(f field) bool { return !slices.Contains(names, f.name) })
+}
+
+// isRedisDump reports whether the object is a line of redis-dump.
+func (o *object) isRedisDump() bool {
+	return o.has("key", typeField, ttlField) && o.hasOnly("db", "key", typeField, ttlField, "value", "size") &&
+		(o.has("db") || slices.Contains(redisTypes, string(o.field(typeField).text)))
+}
+
+var redisTypes = []string{"string", "hash", "list", "set", "zset"}
+
+// formatOf returns the format that an object's fields suggest.
+func (r *jsonReader) formatOf(o *object) Format {
 	switch {
 	case o.answer, o.has("header") && o.maybeAnswer():
 		return Etcd
-	case o.has("key", typeField, ttlField) && !o.isHash():
+	case o.isRedisDump(), r.format == RedisDump && o.has("key", typeField, ttlField) && r.asked.Format != "":
 		return RedisDump
-	case o.has("key", "flags"), o.has("Key", "Flags"):
+	case r.consul && (o.has("key", "flags") || o.has("Key", "Flags")), o.has("Key", "Flags", "ModifyIndex"):
 		return Consul
 	case slices.ContainsFunc(o.fields, ofPair):
 		return NDJSON
@@ -84,6 +97,7 @@ type jsonReader struct {
 	fields []field
 	name   []byte // memory for reading names
 	db     string // Redis database of the keys
+	consul bool   // the input is known to be from Consul
 	// guessed: the input was detected as an etcd response, which its first pair must confirm.
 	guessed bool
 	entries int             // yielded so far, of an object of keys and values
@@ -145,7 +159,7 @@ func (r *jsonReader) object(top bool) error {
 		return err
 	}
 	r.fields = o.fields
-	format := o.format()
+	format := r.formatOf(&o)
 	if r.asked.chosen() {
 		format = NDJSON
 	}
@@ -172,7 +186,7 @@ func (r *jsonReader) object(top bool) error {
 	}
 	record, err := r.record(&o)
 	if err != nil {
-		return r.t.errorAt(o.line, "%w", err)
+		return r.asked.omit(r.t.errorAt(o.line, "%w", err))
 	}
 	return r.give(record, top && format == NDJSON)
 }
@@ -193,7 +207,7 @@ func (r *jsonReader) record(o *object) (Record, error) {
 			return Record{}, err
 		}
 	}
-	record.Relative = !expiry.IsZero() && slices.ContainsFunc(o.fields, func(f field) bool {
+	record.Relative = !expiry.IsZero() && r.asked.ExpiryAs != ExpiryAsDate && slices.ContainsFunc(o.fields, func(f field) bool {
 		return f.kind != 'n' && (f.name == ttlField || f.name == expirationTTLField)
 	})
 	return record, nil
@@ -242,8 +256,12 @@ func (r *jsonReader) member(o *object) error {
 	if len(o.fields) <= limit {
 		return nil
 	}
-	if !o.top || r.format != "" || o.format() != Object {
-		return r.t.errorAt(o.line, "an object with more than %d fields is not a pair", limit)
+	if !o.top || r.format != "" || r.formatOf(o) != Object {
+		err := fmt.Errorf("an object with more than %d fields is not a pair", limit)
+		if !r.asked.chosen() {
+			err = r.asked.advise(err, "to store it as a value, use --key-column NAME")
+		}
+		return r.t.errorAt(o.line, "%w", err)
 	}
 	o.entries = true
 	return r.giveEntries(o)
@@ -306,12 +324,12 @@ func (f *field) isRedisEntry() bool {
 	d := json.NewDecoder(bytes.NewReader(f.text))
 	d.DisallowUnknownFields()
 	return f.kind == '{' && d.Decode(&entry) == nil && entry.Value != nil &&
-		slices.Contains([]string{"string", "hash", "list", "set", "zset"}, entry.Type)
+		slices.Contains(redisTypes, entry.Type)
 }
 
 func (r *jsonReader) giveEntry(f *field) error {
 	if f.kind == 'n' {
-		return r.t.errorAt(f.line, "%q: %w", f.name, errNull)
+		return r.asked.omit(r.t.errorAt(f.line, "%w", r.asked.skip("%q: %w", f.name, errNull)))
 	}
 	r.entries++
 	if r.entries == 1 && r.asked.Format == "" && f.isRedisEntry() {

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -13,7 +14,7 @@ import (
 )
 
 // errNull is the error about a JSON null as a value.
-var errNull = errors.New(`null is not a value: leave the pair out, or write "" for an empty value`)
+var errNull = errors.New(`null is not a value, unlike ""`)
 
 // pair converts an object to a pair.
 func (r *jsonReader) pair(o *object) (key string, value []byte, err error) {
@@ -70,13 +71,16 @@ func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 	}
 	switch {
 	case key == nil:
-		return "", nil, errors.New(`no "key"`)
+		return "", nil, r.asked.skip(`no "key"`)
 	case !isHash && (text == nil) == (encoded == nil):
-		return "", nil, errors.New(`want either "value" or "value_base64"`)
+		return "", nil, r.asked.skip(`want either "value" or "value_base64"`)
 	}
 	name, err := key.string()
-	if err != nil {
-		return "", nil, err
+	switch {
+	case key.kind == 'n':
+		return "", nil, r.asked.skip("%w", err)
+	case err != nil:
+		return "", nil, r.asked.advise(err, "to take a number as a key, use --value-column value")
 	}
 	if isHash {
 		value, err := o.plainHash()
@@ -87,7 +91,7 @@ func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 		return name, value, err
 	}
 	if text.kind == 'n' {
-		return "", nil, fmt.Errorf(`"value": %w`, errNull)
+		return "", nil, r.asked.skip(`"value": %w`, errNull)
 	}
 	return name, text.text, nil
 }
@@ -102,18 +106,24 @@ var workersFields = []string{expirationField, expirationTTLField, base64Field, m
 
 // unknown returns the error about a field that pairs do not have.
 func (r *jsonReader) unknown(o *object, f *field) error {
-	const want = `want "key" and "value" or "value_base64"`
-	unknown := fmt.Errorf("unknown field %q, %s", f.name, want)
-	switch {
-	case r.asked.NoFlags:
-		return unknown
-	case o.top: // the only object of the input, perhaps
-		return fmt.Errorf("%w; with --format %s every field of one object is a key", unknown, Object)
-	case slices.ContainsFunc(o.fields, func(f field) bool { return isExpiry(f.name) }): // --key-column alone would not apply the expiry
-		return unknown
-	default:
-		return fmt.Errorf("fields %s: %s%s", nameList(o.names()), want, r.asked.orColumn())
+	err := fmt.Errorf(`unknown field %q, want "key" and "value" or "value_base64"`, f.name)
+	key, _ := o.named("key") // nil if there is none
+	value, _ := o.named("value")
+	encoded, _ := o.named(encodedColumn)
+	value = cmp.Or(value, encoded)
+	if key != nil && value != nil {
+		err = r.asked.advise(err, "to leave other fields out, use --value-column %s", value.name)
+	} else {
+		err = r.asked.advise(err, "to store the fields %s as objects, use --key-column NAME", nameList(o.names()))
 	}
+
+	switch {
+	case o.has("key", "flags", "value"), o.has("Key", "Flags", "Value"):
+		return r.asked.advise(err, "if the values are in base64, as from Consul, use --format %s", Consul)
+	case o.top:
+		return r.asked.advise(err, "if this is the only object, --format %s makes every field a key", Object)
+	}
+	return err
 }
 
 // hasMetadata reports whether an object has metadata, which manykv's pairs cannot have.
@@ -170,9 +180,6 @@ func consulPair(o *object) (key string, value []byte, err error) {
 	return key, value, nil
 }
 
-// keepSupported describes a command that removes everything from a dump that pairs cannot contain.
-const keepSupported = `jq -c 'select(.type=="string" or .type=="hash")' FILE keeps the others`
-
 // redisPair converts a line of redis-dump.
 func (r *jsonReader) redisPair(o *object) (string, []byte, error) {
 	key, err := o.field("key").string()
@@ -181,17 +188,17 @@ func (r *jsonReader) redisPair(o *object) (string, []byte, error) {
 	}
 	kind := string(o.field(typeField).text)
 	if kind != kv.TypeString.String() && kind != kv.TypeHash.String() {
-		return "", nil, fmt.Errorf("key %q is a Redis %s, want strings and hashes only: %s", key, kind, keepSupported)
+		return "", nil, r.asked.skip("key %q is a Redis %s, want strings and hashes only", key, kind)
 	}
 	if db := o.field("db"); db != nil {
 		if r.db != "" && r.db != string(db.text) {
-			return "", nil, fmt.Errorf("key %q is from database %s, earlier ones from %s: read one database at a time", key, db.text, r.db)
+			return "", nil, r.asked.skip("key %q is from database %s, earlier ones from %s: read one database at a time", key, db.text, r.db)
 		}
 		r.db = string(db.text)
 	}
 	value, size := o.field("value"), o.field("size")
 	if value == nil || value.kind == 'n' {
-		return "", nil, fmt.Errorf("key %q has no value", key)
+		return "", nil, r.asked.skip("key %q has no value", key)
 	}
 	if kind == kv.TypeHash.String() {
 		hash, err := dumpedHash(value, size)
@@ -228,11 +235,10 @@ func (r *jsonReader) etcdPair(o *object) (string, []byte, error) {
 		return "", nil, err
 	}
 	if !utf8.Valid(key) {
-		return "", nil, fmt.Errorf("key %q is not UTF-8 text, as manykv's keys are", key)
+		return "", nil, r.asked.skip("key %q is not UTF-8 text, as manykv's keys are", key)
 	}
 	if lease := o.field("lease"); lease != nil && string(lease.text) != "0" {
-		return "", nil, fmt.Errorf("key %q has a lease, and the file does not say when that ends: "+
-			"jq -c 'del(.kvs[] | select(.lease))' FILE keeps the others", key)
+		return "", nil, r.asked.skip("key %q has a lease, and the file does not say when that ends", key)
 	}
 	value := o.field("value")
 	if value == nil {

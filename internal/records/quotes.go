@@ -3,6 +3,7 @@ package records
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 )
 
 // Quotes says what a quotation mark means at the beginning of a table's cell. Spreadsheets quote
@@ -11,16 +12,17 @@ type Quotes string
 
 // The meanings of quotation marks.
 const (
-	CSVQuotes     Quotes = "csv"     // they enclose a cell, which may contain separators and line breaks
-	LiteralQuotes Quotes = "literal" // they are ordinary characters
+	CSVQuotes       Quotes = "csv"       // they enclose a cell, which may contain separators and line breaks
+	LiteralQuotes   Quotes = "literal"   // they are ordinary characters
+	BackslashQuotes Quotes = "backslash" // they are ordinary, and a backslash begins an escape, as in PostgreSQL and MySQL
 )
 
 // ParseQuotes parses the name of a meaning.
 func ParseQuotes(name string) (Quotes, error) {
-	if q := Quotes(name); q == CSVQuotes || q == LiteralQuotes {
+	if q := Quotes(name); q == CSVQuotes || q == LiteralQuotes || q == BackslashQuotes {
 		return q, nil
 	}
-	return "", fmt.Errorf("%q, want %s or %s", name, CSVQuotes, LiteralQuotes)
+	return "", fmt.Errorf("%q, want %s, %s or %s", name, CSVQuotes, LiteralQuotes, BackslashQuotes)
 }
 
 // orLiteral ends a message about a quotation mark that may be an ordinary character.
@@ -28,7 +30,57 @@ func (c *table) orLiteral() string {
 	if c.asked.keysOnly || c.asked.Quotes != "" {
 		return ""
 	}
-	return "; if the file does not quote its cells, use --quotes literal"
+	return "; if the file does not quote its cells, use --quotes literal" + c.orBackslash()
+}
+
+// orBackslash extends the advice about quotation marks if a database may have written the table.
+func (c *table) orBackslash() string {
+	if c.separator != '\t' {
+		return ""
+	}
+	return ", or --quotes backslash for PostgreSQL and MySQL"
+}
+
+// cellEscapes maps the character after a backslash to the one that it stands for.
+var cellEscapes = map[byte]byte{'0': 0, 'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t', 'v': '\v', '\\': '\\', '\n': '\n', '.': '.'}
+
+// unescape consumes an escape, and appends the character that it stands for to buf.
+func (c *table) unescape() error {
+	c.t.use(1)
+	next := c.t.peek()
+	meant, known := cellEscapes[next]
+	switch {
+	case len(c.t.rest()) == 0:
+		return c.t.errorf("the file is truncated: it ends with a backslash")
+	case known:
+		c.buf = append(c.buf, meant)
+	case next == c.separator:
+		c.buf = append(c.buf, next)
+	case next == 'N':
+		c.buf = append(c.buf, nullCell...)
+	default:
+		return c.t.errorf("got %q after a backslash, which PostgreSQL and MySQL do not write; use --quotes literal", next)
+	}
+
+	c.verbatim = c.verbatim || next == '\\'
+	c.t.use(1)
+	return nil
+}
+
+// onlyEscapes matches a cell that has backslashes, all of which a database could have written as escapes.
+var onlyEscapes = regexp.MustCompile(`^[^\\]*(\\[\\nrt][^\\]*)+$`)
+
+// checkBackslashes refuses a row of TSV whose backslashes may be escapes, unless the table is known to have them or not.
+func (c *table) checkBackslashes() error {
+	if c.separator != '\t' || c.asked.Quotes != "" || c.asked.keysOnly || bytes.IndexByte(c.buf, '\\') < 0 {
+		return nil
+	}
+	for i := range c.ends {
+		if cell := c.at(i); onlyEscapes.Match(cell) {
+			return fmt.Errorf("a backslash in %.40q may begin an escape: use --quotes backslash for PostgreSQL and MySQL, or --quotes csv to keep it", cell)
+		}
+	}
+	return nil
 }
 
 // checkQuotes refuses a row whose quotation marks may be part of the text, unless the table is known to have quoting or not.
@@ -41,7 +93,7 @@ func (c *table) checkQuotes() error {
 	if bytes.IndexByte(c.buf, c.separator) >= 0 {
 		lines, fit = c.unquotedRows()
 	}
-	advice := "choose with --quotes csv or --quotes literal"
+	advice := "choose with --quotes csv or --quotes literal" + c.orBackslash()
 	if c.asked.keysOnly {
 		advice = "list the keys one per line instead"
 	}

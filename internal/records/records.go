@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/text/encoding/charmap"
+
 	"github.com/manykv/manykv/kv"
 )
 
@@ -87,13 +89,24 @@ type Options struct {
 	Format Format
 	// KeyColumn and ValueColumn name the columns of a table, or the fields of JSON objects, with
 	// the keys and the values, ignoring case. The defaults are key, and value or value_base64. If
-	// only KeyColumn is set, a value is a JSON object of all other columns.
+	// only KeyColumn is set, a value is a JSON object of all other columns. A column without a name
+	// goes by its position, such as #1.
 	KeyColumn, ValueColumn string
+	// Columns names the columns of a table that has no header.
+	Columns []string
+	// RowNames says that a table's header has no cell for the first column, as R writes it.
+	RowNames bool
+	// Separator separates the cells of a table. By default it is a comma, a semicolon or a tab.
+	Separator byte
+	// Encoding is that of text without a byte order mark. The default is UTF-8.
+	Encoding *charmap.Charmap
 	// References says how to read ${NAME} in .env and .properties files. By default it is an error.
 	References References
 	// Quotes says how to read quotation marks in a table. By default they are those of CSV, but a row
 	// of TSV that is ambiguous is an error.
 	Quotes Quotes
+	// ExpiryAs says what a number means as an expiry. By default the column's name decides, and an unlikely number is an error.
+	ExpiryAs ExpiryAs
 	// IgnoreExpiry ignores when pairs expire.
 	IgnoreExpiry bool
 	// NoFlags keeps flags of commands out of the errors about JSON lines and signs.
@@ -103,9 +116,9 @@ type Options struct {
 	// Warn is told what the other options leave out of the input or convert, once for each cause. It may be nil.
 	Warn func(text string)
 
-	keysOnly      bool // set by Keys
-	caseSensitive bool // set by NewRows: the names of columns may differ only in case
-	overridden    bool // IgnoreExpiry has removed an expiry
+	keysOnly   bool // set by Keys
+	overridden bool // IgnoreExpiry has removed an expiry
+	omitted    int  // the records that were left out so far
 }
 
 func (o *Options) warnf(format string, args ...any) {
@@ -127,8 +140,17 @@ func Pairs(r io.Reader, o Options) iter.Seq2[Record, error] {
 			return
 		}
 		defer t.close()
+		if o.Encoding != nil && !t.marked {
+			t.r, t.plain = o.Encoding.NewDecoder().Reader(t.r), false
+		}
+
 		p := reader{t: t, yield: yield, asked: o, references: expander{asked: o.References}}
-		if err := p.read(); err != nil && !errors.Is(err, errStopped) {
+		switch err := p.read(); {
+		case err == nil:
+			p.asked.warnOfOmitted()
+		case errors.Is(err, errEncoding) && !t.marked:
+			yield(Record{}, o.advise(err, "to read the file as it is, name its encoding, as in --encoding windows-1252"))
+		case !errors.Is(err, errStopped):
 			yield(Record{}, err)
 		}
 	}
@@ -177,7 +199,7 @@ func (r *reader) read() error {
 	case WorkersKV: // like NDJSON, but with more fields
 		r.format = NDJSON
 	}
-	objects := jsonReader{reader: r}
+	objects := jsonReader{reader: r, consul: f == Consul || f == "" && r.t.startsConsulExport()}
 	return objects.read()
 }
 

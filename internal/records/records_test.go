@@ -175,10 +175,10 @@ func TestWhatIsNotCertainIsRefused(t *testing.T) {
 		{"", `{"Key":"k","Value":"v"}`, `unknown field "Key"`},
 		{"", `{"name":"a","value":"1"}`, `unknown field "name"`},
 		{"", "{\"name\":\"a\",\"text\":\"1\"}\n{\"name\":\"b\",\"text\":\"2\"}", `line 1: no "key" in an object that is not the whole input`},
-		{"", `[{"a":"1"}]`, `line 1: fields a: want "key" and "value" or "value_base64", or --key-column NAME`},
+		{"", `[{"a":"1"}]`, "to store the fields a as objects, use --key-column NAME"},
 		{"", `{"apiVersion":"v1","data":{"a":"1"},"kind":"ConfigMap"}`, "jq .data FILE"},
 		{"", `["a","b"]`, `line 1: got "a", want a pair`},
-		{"", `[{"key":"a","value":"1","expires":null,"note":"x"}]`, `unknown field "note", want "key" and "value" or "value_base64"` + "\n"},
+		{"", `[{"key":"a","value":"1","expires":null,"note":"x"}]`, `unknown field "note", want "key" and "value" or "value_base64"; to leave other fields out, use --value-column value` + "\n"},
 		{"", `{"key":"k","value":"v","base64":1}`, `"base64" is 1, want true or false`},
 		{"", `{"key":"k","value":"v","base64":true}`, `"value" is not base64`},
 		{NDJSON, `{"key":"k","value":"v","metadata":1}`, `unknown field "metadata"`},
@@ -202,7 +202,7 @@ func TestWhatIsNotCertainIsRefused(t *testing.T) {
 		{"", `{"header":{"cluster_id":1},"kvs":[{"key":"YQ=="},{"key":"Yg=="}],"count":2}`, "--format etcd treats missing values as empty"},
 		{"", `{"header":{"cluster_id":1},"count":2}`, "as with --count-only"},
 		{"", `{"header":{"cluster_id":1},"kvs":[{"key":"/w==","value":"Yg=="}]}`, `is not UTF-8 text`},
-		{"", `[{"key":"a","flags":0,"value":"aGk="},{"key":"b","value":"aGk="}]`, "got an object of the format ndjson, want the format consul"},
+		{"", `[{"Key":"a","Flags":0,"Value":"aGk=","ModifyIndex":3},{"key":"b","value":"aGk="}]`, "got an object of the format ndjson, want the format consul"},
 		{"", `"hello, \"world\"","5",NULL` + "\n", "as redis-cli --csv mget prints them, have no keys"},
 		{"", "a,1\nb,2\n", "a table without a header"},
 		{"", "a,1\nkey,value\nb,2\n", "line 1: a row with several cells above the header"},
@@ -214,9 +214,9 @@ func TestWhatIsNotCertainIsRefused(t *testing.T) {
 		{"", "key,value\na\x00,1\n", "a control character in the key"},
 		{"", "key,value\n1.23457E+11,1\n", "a spreadsheet has shortened"},
 		{"", "key,value\na,#REF!\n", "a formula that failed"},
-		{"", "key,Key,value\n", `the column "Key" of the header is a duplicate`},
-		{"", "key,value\na,1,5\n", `line 2: "5" in a column without a name`},
-		{"", ",key,value\nx,a,1\n", `line 2: "x" in a column without a name: remove column 1`},
+		{"", "key,key,value\n", `the column "key" of the header is a duplicate`},
+		{"", "key,value\na,1,5\n", "line 2: the row has 3 cells and the header has 2"},
+		{"", ",key,value\nx,a,1\n", `line 2: "x" in column 1, which has no name`},
 		{"", "key,value,manykv_encoding\na,1,gzip\n", `line 2: key "a": "manykv_encoding" has "gzip"`},
 		{"", "key,value,manykv_encoding\na,1,json\n", `got "1", want JSON that begins with '"'`},
 		{"", "key,value,manykv_encoding\na,{}x,hash\n", `want JSON that begins with '{'`},
@@ -334,11 +334,11 @@ func TestSmallReadsMakeNoDifference(t *testing.T) {
 
 func TestWhatHasMetadataIsKnown(t *testing.T) {
 	for text, want := range map[string]bool{
-		`{"key":"k","value":"v","metadata":{"n":1}}`: true,
-		`{"key":"k","value":"v","metadata":null}`:    false,
-		`{"key":"k","flags":42,"value":"aGk="}`:      true,
-		`{"key":"k","flags":0,"value":"aGk="}`:       false,
-		`{"flags":42}`:                               false, // a key
+		`{"key":"k","value":"v","metadata":{"n":1}}`:            true,
+		`{"key":"k","value":"v","metadata":null}`:               false,
+		`{"Key":"k","Flags":42,"Value":"aGk=","ModifyIndex":3}`: true,
+		`{"Key":"k","Flags":0,"Value":"aGk=","ModifyIndex":3}`:  false,
+		`{"flags":42}`: false, // a key
 	} {
 		for record, err := range Pairs(strings.NewReader(text), Options{Accept: []Sign{Lossy}}) {
 			if err != nil || record.Metadata != want {

@@ -66,7 +66,6 @@ func NewRows(names []string, o Options) (*Rows, error) {
 		}
 		columns[i] = column{i, name}
 	}
-	o.caseSensitive = true
 	l, err := newLayout(o, columns)
 	return &Rows{layout: l, names: names}, err
 }
@@ -80,19 +79,30 @@ func (r *Rows) Uses(at int) bool {
 // Requires reports whether a column has the keys or the values, which cannot be null.
 func (r *Rows) Requires(at int) bool { return at == r.key || at == r.value }
 
-// Record converts a row, which has a cell for each column. The record does not share the memory of the cells.
-func (r *Rows) Record(row int, cells []Cell) (record Record, err error) {
+// Record converts a row, which has a cell for each column; ok is false if it is left out. The record does not share the
+// memory of the cells.
+func (r *Rows) Record(row int, cells []Cell) (record Record, ok bool, err error) {
+	if record, err = r.convert(row, cells); err != nil {
+		return record, false, r.asked.omit(fmt.Errorf("row %d: %w", row, err))
+	}
+	return record, true, nil
+}
+
+// End follows the last row.
+func (r *Rows) End() { r.asked.warnOfOmitted() }
+
+func (r *Rows) convert(row int, cells []Cell) (record Record, err error) {
 	key := cells[r.key]
 	if key.Kind == NullCell || key.Kind == JSONCell && bytes.ContainsAny(key.Text[:1], "[{") || !utf8.Valid(key.Text) {
 		shown, _ := key.AppendJSON(nil) // for display only
-		return record, fmt.Errorf("%q is %.40s, want UTF-8 text, a number, true or false as a key", r.names[r.key], shown)
+		return record, r.asked.skip("%q is %.40s, want UTF-8 text, a number, true or false as a key", r.names[r.key], shown)
 	}
 	record = Record{Key: string(key.Text), Line: row, Format: Parquet}
 	switch {
 	case r.value < 0:
 		record.Value, err = r.object(cells)
 	case cells[r.value].Kind == NullCell:
-		err = fmt.Errorf("%q: %w", r.names[r.value], errNull)
+		err = r.asked.skip("%q: %w", r.names[r.value], errNull)
 	default:
 		record.Value = bytes.Clone(cells[r.value].Text)
 	}

@@ -34,11 +34,13 @@ func TestASignIsAnErrorUnlessItIsAccepted(t *testing.T) {
 		{Totals, "", "", "key;value\na;1 000,5\nb;2\nTotal général;1 002,5\n", 4, "a=1 000,5|b=2|", "a=1 000,5|b=2|Total général=1 002,5|"},
 		{Totals, "id", "price", "name,id,price\nx,a,1\ny,b,2\nTotal,2,3\n", 4, "a=1|b=2|", "a=1|b=2|2=3|"},
 
+		{Totals, "id", "n", ",id,n\n0,1,1\n1,2,1\n2,3,1\nTotal,6,3\n", 5, "1=1|2=1|3=1|", "1=1|2=1|3=1|6=3|"},
+
 		{Skipped, "id", "name", "1,Ana\nid,name\n2,Ben\n", 1, "", "2=Ben|"},
 		{Skipped, "id", "", "id,,name\n1,,Ana\n2,y,Ben\n", 3, `1={"name":"Ana"}|`, `1={"name":"Ana"}|2={"name":"Ben"}|`},
 
 		{Lossy, "", "", `{"key":"k","value":"v","metadata":{"n":1}}`, 1, "", "k=v|"},
-		{Lossy, "", "", `{"key":"k","flags":42,"value":"aGk="}`, 1, "", "k=hi|"},
+		{Lossy, "", "", `{"Key":"k","Flags":42,"Value":"aGk=","ModifyIndex":3}`, 1, "", "k=hi|"},
 	} {
 		o := Options{KeyColumn: c.key, ValueColumn: c.value}
 		o.Accept = slices.DeleteFunc(Signs(), func(s Sign) bool { return s == c.sign })
@@ -70,7 +72,9 @@ func TestOrdinaryTablesShowNoSign(t *testing.T) {
 		"id\tv\tx\na\t\"1\t2\"\t\"one\ntwo\"\n":                     "a=1\t2|",
 		"Exported,2026\nid,v,x\na,1,2\n":                            "a=1|",
 		"Exported,2026\n\nid,v\na,1\n":                              "a=1|",
-		"id,v,x\na,1\nb,2,3":                                        "a=1|b=2|",
+		"id,v,x\na,1,\nb,2,3":                                       "a=1|b=2|",
+		"id,x,v\n1,Ann,1\n2,Bob,2\n3,Suma,3\n4,Dan,1\n":             "1=1|2=2|3=3|4=1|",
+		"id,x,v\na,Ann,1\nb,Bob,2\nc,Suma,3\n":                      "a=1|b=2|c=3|",
 	} {
 		if got, _, err := pairsOf(strings.NewReader(text), Options{KeyColumn: "id", ValueColumn: "v"}); got != want || err != nil {
 			t.Errorf("%q: got %q, %v, want %q", text, got, err, want)
@@ -134,7 +138,7 @@ func TestAShortRowDoesNotHideStrayQuotes(t *testing.T) {
 	if _, _, err := pairsOf(strings.NewReader(text), o); !strings.Contains(fmt.Sprint(err), "joins 5 lines") {
 		t.Errorf("got %v, want an error about 5 joined lines", err)
 	}
-	o.Quotes = LiteralQuotes
+	o.Quotes, o.Accept = LiteralQuotes, []Sign{Truncated}
 	if got, _, err := pairsOf(strings.NewReader(text), o); got != "1=5|2=|3=1|4=2|5=6|" || err != nil {
 		t.Errorf("with literal quotes: got %q, %v, want 5 pairs", got, err)
 	}

@@ -35,6 +35,7 @@ type text struct {
 	afterCR int64 // the offset after the last carriage return
 	lineEnd byte  // LF or CR, as on the first line; 0 while unknown
 	plain   bool  // offsets are those of the original input
+	marked  bool  // the input begins with a byte order mark
 	short   bool  // the input is probably short, so a full buffer would cost more than parsing it
 	close   func()
 

@@ -25,9 +25,11 @@ const (
 
 // tally describes the rows of a table so far.
 type tally struct {
-	rows     int
-	wordKeys bool // some key does not begin with a digit
-	columns  []columnTally
+	rows       int
+	wordKeys   bool // some key does not begin with a digit
+	numberKeys bool // some key does
+	keySum     float64
+	columns    []columnTally
 }
 
 // columnTally describes the cells of a column so far.
@@ -46,16 +48,28 @@ func (c *table) checkTotals(key string) error {
 	if t.rows == 0 {
 		t.columns = make([]columnTally, len(c.named))
 	}
+
+	// A name such as Suma can be beside a sum by chance. So an ordinary key outweighs a label in another column, whereas
+	// a count or a sum of the keys does not. The IDs 1, 2 and 3 are no such sum.
 	hasSum, firstGap := c.addToTally()
+	isNumber := key[0] >= '0' && key[0] <= '9'
+	number := 0.0
+	if isNumber {
+		number = amount([]byte(key))
+	}
+	isAggregate := isNumber && (!t.numberKeys || t.rows > 2 && number == t.keySum)
+
 	label := ""
 	switch {
-	case hasSum:
+	case hasSum && isAggregate:
 		label = c.label()
-	case t.rows > 0 && (!t.wordKeys || firstGap && c.asked.chosen() && c.isLastRow()) && isTotalsLabel(key):
+	case t.rows > 0 && (hasSum || !t.wordKeys || firstGap && c.asked.chosen() && c.isLastRow()) && isTotalsLabel(key):
 		label = key
 	}
+
 	t.rows++
-	t.wordKeys = t.wordKeys || key[0] < '0' || key[0] > '9'
+	t.keySum += number
+	t.wordKeys, t.numberKeys = t.wordKeys || !isNumber, t.numberKeys || isNumber
 	if label == "" {
 		return nil
 	}

@@ -1,7 +1,7 @@
 // Package transfer moves pairs between files and a bucket: it imports directories and files of
 // pairs, exports them, and compares both. It also copies buckets and imports from Redis.
 //
-// It promises bounded memory, except for a hash of each key in a column that must be unique (repeats.go).
+// It promises bounded memory, except for a hash of each key of a table (repeats.go).
 // Imports with a state file and exports to an NDJSON file can be resumed, even after a crash, and an
 // exported file gets its final name only when it is complete. Everything skipped is counted, and the
 // first few items are listed with the reason.

@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/manykv/manykv/cmd/internal/transfer/transfertest"
 	"github.com/manykv/manykv/internal/records"
+	"github.com/manykv/manykv/internal/testkit"
+	"github.com/manykv/manykv/kv"
 )
 
 // expiringLine is a pair that expires some time from now on, or has expired.
@@ -58,6 +61,41 @@ func TestWhatHasExpiredIsLeftOut(t *testing.T) {
 	compared, err := Config{}.VerifyFile(t.Context(), filepath.Join(dir, "pairs"), m)
 	if err != nil || compared.Differing.Count != 0 || compared.Keys != 1 || compared.Expired != 2 {
 		t.Errorf("verify: got %+v, %v, want one equal pair, and 2 that have expired", compared, err)
+	}
+}
+
+func TestAnExpiredPairDeletesItsKey(t *testing.T) {
+	text := expiringLine("old", -time.Second) + expiringLine("twice", time.Hour) + expiringLine("twice", -time.Second) +
+		expiringLine("renewed", -time.Second) + expiringLine("renewed", time.Hour)
+	want := map[string]string{"renewed": "of renewed", "other": "value of other"}
+
+	m := transfertest.New("old", "renewed", "other")
+	sum, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{})
+	if err != nil || sum.Keys != 2 || sum.Expired != 3 || !maps.Equal(textOf(m), want) {
+		t.Errorf("import: got %v, %v and %v, want %v", sum, err, textOf(m), want)
+	}
+
+	m = transfertest.New("old", "renewed", "other")
+	tally, err := (Config{}).SetAll(t.Context(), m, defaults.ReadPairs(strings.NewReader(text), records.Options{}))
+	if err != nil || tally.Applied != 2 || tally.Expired != 3 || !maps.Equal(textOf(m), want) {
+		t.Errorf("SetAll: got %+v, %v and %v, want %v", tally, err, textOf(m), want)
+	}
+}
+
+// The replies are scripted, so that the keys can expire between their values and their TTLs.
+func TestARedisKeyThatExpiresWhileItIsReadDeletesItsKey(t *testing.T) {
+	replies := "$1\r\nv\r\n:-2\r\n" + "*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n:-2\r\n"
+	i := scriptedImport(replies)
+	pairs, err := i.pairs([]string{"string"})
+	testkit.Must(t, err)
+	for r, err := range i.hashes([]string{"hash"}) {
+		testkit.Must(t, err)
+		pairs = append(pairs, r)
+	}
+
+	want := []kv.Change{{Key: "stored string", Do: kv.ChangeDelete}, {Key: "stored hash", Do: kv.ChangeDelete}}
+	if got := recordChanges(pairs); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
@@ -109,7 +147,7 @@ func TestExpiredPairsHideNoDifference(t *testing.T) {
 	expired := expiringLine("a", -time.Second)
 	both := `{"key":"a","value":"earlier"}` + "\n" + expired
 	for _, c := range []struct{ name, file, stored, want string }{
-		{"the import skipped the later pair", both, "earlier", "<nil>"},
+		{"the earlier value has remained", both, "earlier", "1 key differs"},
 		{"the later pair has expired in the bucket", both, "", "<nil>"},
 		{"it expires a little late", both, "of a", "<nil>"},
 		{"the file has no such value", both, "wrong", "1 key differs"},

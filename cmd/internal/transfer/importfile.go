@@ -88,7 +88,7 @@ func (i *fileImport) afterMark(ctx context.Context, in *PairsFile, note func(str
 	return func(yield func(records.Record, error) bool) {
 		n := int64(0)
 		for record, err := range i.mark.checkSent(in.name, in.pairs(i.sender.cfg.Limits)) {
-			if err == nil && !wantsUniqueKeys(&in.input) {
+			if err == nil && !wantsUniqueKeys(&in.input, record.Format) {
 				i.repeated.add(record.Key)
 			}
 			if record.Unterminated {

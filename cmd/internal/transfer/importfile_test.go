@@ -185,9 +185,15 @@ func TestErrorsNameTheLine(t *testing.T) {
 	writeFile(t, dir, "source", []byte(pairLines(0, 2)+"\n{\"key\":\""+long+"\",\"value\":\"\"}\n"+pairLines(2, 4)))
 	m, source := transfertest.New(), filepath.Join(dir, "source")
 	_, err := importFrom(t.Context(), defaults, source, m, StateFile{})
-	want := source + ": line 4: too large: a key of 5000 bytes, at most 4096 are allowed by the setting max_key_bytes"
+	want := source + ": line 4: too large: a key of 5000 bytes, at most 4096 are allowed by the setting max_key_bytes; to leave it out, use --accept skipped"
 	if err == nil || err.Error() != want || len(m.Values) != 2 {
 		t.Errorf("got %v and %d keys, want %s and 2", err, len(m.Values), want)
+	}
+
+	skipping := defaults
+	skipping.Input.Accept = []records.Sign{records.Skipped}
+	if _, err := importFrom(t.Context(), skipping, source, m, StateFile{}); err != nil || len(m.Values) != 4 {
+		t.Errorf("with that flag: got %v and %d keys, want 4", err, len(m.Values))
 	}
 
 	writeFile(t, dir, "source", []byte(pairLines(0, 900)))

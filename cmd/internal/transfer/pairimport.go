@@ -23,18 +23,18 @@ func (c Config) newPairImport(ctx context.Context, mark *bookmark, to setter) pa
 	return pairImport{mark: mark, sender: sender, to: to, done: newCounter(), earlier: mark.state.Keys - mark.state.Expired}
 }
 
-// batch returns a batch that calls write with the pairs that have not expired. When it is done,
+// batch returns a batch that calls write with the pairs. When it is done,
 // advance records in the state where the source continues.
 func (i *pairImport) batch(pairs []records.Record, write func(context.Context, []records.Record) error, advance func(*importState)) Batch {
 	expired := 0
 	return Batch{
 		Write: func(ctx context.Context) error {
-			left := unexpired(pairs)
-			expired = len(pairs) - len(left)
-			if len(left) == 0 {
+			if len(pairs) == 0 {
 				return nil
 			}
-			if err := write(ctx, left); err != nil {
+			left := unexpired(pairs)
+			expired = len(pairs) - len(left)
+			if err := write(ctx, pairs); err != nil {
 				return err
 			}
 			i.done.add(len(left), totalSize(left, recordSize))
@@ -71,14 +71,18 @@ func (i *pairImport) setRecords(ctx context.Context, batch []records.Record) err
 	return i.sender.Set(ctx, i.to, recordChanges(batch))
 }
 
-// recordChanges returns the changes that set pairs, with the TTLs that they have left.
+// recordChanges returns the changes that set pairs, with the TTLs that they have left. A pair that has expired
+// deletes its key, or the value that it replaces would remain.
 func recordChanges(batch []records.Record) []kv.Change {
 	changes := make([]kv.Change, len(batch))
 	for i := range batch {
 		r := &batch[i]
 		changes[i] = r.Change()
-		if !r.Expiry.IsZero() {
-			changes[i].TTL = max(time.Until(r.Expiry), time.Millisecond) // it may have expired since it was checked
+		switch {
+		case hasExpired(*r):
+			changes[i] = kv.Change{Key: r.Key, Do: kv.ChangeDelete}
+		case !r.Expiry.IsZero():
+			changes[i].TTL = max(time.Until(r.Expiry), time.Millisecond)
 		}
 	}
 	return changes

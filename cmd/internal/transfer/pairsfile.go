@@ -142,11 +142,12 @@ func (f *PairsFile) pairs(limits kv.Limits) iter.Seq2[records.Record, error] {
 	}
 	return func(yield func(records.Record, error) bool) {
 		rows := 0.0
-		keys, unique := uniqueKeys{&f.input, maphash.MakeSeed(), make(map[uint64]int)}, wantsUniqueKeys(&f.input)
+		keys := uniqueKeys{&f.input, maphash.MakeSeed(), make(map[uint64]int)}
 		for record, err := range pairs {
+			fits := false
 			if err == nil {
-				err = checkPair(limits, record.Key, int64(len(record.Value)))
-				if err == nil && unique {
+				fits, err = f.checkSize(limits, &record)
+				if fits && wantsUniqueKeys(&f.input, record.Format) {
 					err = keys.add(&record)
 				}
 				if err != nil {
@@ -157,11 +158,28 @@ func (f *PairsFile) pairs(limits kv.Limits) iter.Seq2[records.Record, error] {
 				rows++
 				f.read.Store(int64(float64(f.bytes) * min(1, rows/float64(max(1, f.rows)))))
 			}
+			if err == nil && !fits {
+				continue
+			}
 			if !yield(record, f.named(err)) || err != nil {
 				return
 			}
 		}
 	}
+}
+
+// checkSize reports whether a pair is within the limits. If not, it refuses the pair, or warns that it is left out.
+func (f *PairsFile) checkSize(limits kv.Limits, r *records.Record) (fits bool, err error) {
+	err = checkPair(limits, r.Key, int64(len(r.Value)))
+	switch {
+	case err == nil:
+		return true, nil
+	case !f.input.Accepts(records.Skipped):
+		return false, fmt.Errorf("%w; to leave it out, use --accept %s", err, records.Skipped)
+	case f.input.Warn != nil:
+		f.input.Warn(fmt.Sprintf("left out: %s: %v", span(r, r), err))
+	}
+	return false, nil
 }
 
 // ReadPairs yields the pairs of an input up to the first that exceeds the limits. Errors

@@ -248,7 +248,7 @@ func (i *redisImport) pairs(keys []string) (pairs []records.Record, err error) {
 		if failed != nil && !isOtherType(failed) {
 			return nil, fmt.Errorf("GET: %w", failed)
 		}
-		expiry, exists, err := i.receiveExpiry()
+		expiry, err := i.receiveExpiry()
 		if err != nil {
 			return nil, err
 		}
@@ -256,7 +256,7 @@ func (i *redisImport) pairs(keys []string) (pairs []records.Record, err error) {
 		switch {
 		case failed != nil || !ok && value != nil: // something changed after the size was read
 			i.skip(key, replaced)
-		case value != nil && exists:
+		case value != nil:
 			pairs = append(pairs, records.Record{Key: i.name([]byte(key)), Value: content, Expiry: expiry})
 		}
 	}
@@ -266,14 +266,21 @@ func (i *redisImport) pairs(keys []string) (pairs []records.Record, err error) {
 // replaced is why a key is skipped that has changed between two commands.
 const replaced = "it was replaced with another type meanwhile"
 
-// receiveExpiry receives the reply to PTTL. The zero time means never.
-func (i *redisImport) receiveExpiry() (expiry time.Time, exists bool, err error) {
+// vanished is the expiry of a key that no longer exists.
+var vanished = time.Unix(0, 0)
+
+// receiveExpiry receives the reply to PTTL. The zero time means never. A key that has vanished since its value was read
+// counts as expired, so that it still displaces an older value.
+func (i *redisImport) receiveExpiry() (expiry time.Time, err error) {
 	ms, err := i.from.receiveNumber("PTTL")
 	if err != nil {
-		return expiry, false, err
+		return expiry, err
+	}
+	if ms == -2 {
+		return vanished, nil
 	}
 	if ms >= 0 && !i.ignoreExpiry {
 		expiry = time.Now().Add(min(time.Duration(ms), kv.MaxTTL/time.Millisecond) * time.Millisecond)
 	}
-	return expiry, ms != -2, nil
+	return expiry, nil
 }

@@ -117,8 +117,8 @@ func (i *redisImport) receiveFields(h *redisHash) error {
 	if err != nil {
 		return fmt.Errorf("HSCAN: %w", err)
 	}
-	expiry, exists, err := i.receiveExpiry()
-	h.expiry, h.gone = expiry, !exists
+	h.expiry, err = i.receiveExpiry()
+	h.gone = h.expiry.Equal(vanished)
 	return err
 }
 
@@ -204,8 +204,8 @@ func (i *redisImport) receiveFieldTTLs(h *redisHash, fields []kv.Field) (existin
 
 // recordOf returns the pair of a hash that has ended, or records why it is skipped.
 func (i *redisImport) recordOf(h *redisHash) (r records.Record, ok bool) {
-	if h.gone || h.why == "" && len(h.fields) == 0 {
-		return r, false
+	if h.gone || h.why == "" && len(h.fields) == 0 { // it has expired, if any fields were read
+		return records.Record{Key: i.name([]byte(h.key)), Expiry: vanished}, len(h.names) > 0
 	}
 	if h.why != "" {
 		i.skip(h.key, h.why)

@@ -37,6 +37,15 @@ func TestAHashWithAFieldThatExpiresIsSkipped(t *testing.T) {
 	}
 }
 
+// scriptedImport returns an import from a Redis that gives these replies.
+func scriptedImport(replies string) *redisImport {
+	conn := resp.NewConn(struct {
+		io.Reader
+		io.Writer
+	}{strings.NewReader(replies), io.Discard}, kv.MaxValueBytes)
+	return &redisImport{from: redisConn{conn}, name: named, limits: kv.Limits{}.WithDefaults()}
+}
+
 // The replies are scripted, so that a field can expire between two commands.
 func TestTheTTLsOfFieldsDecideWhatIsImported(t *testing.T) {
 	const page = "*2\r\n$1\r\n0\r\n*4\r\n$1\r\na\r\n$1\r\n1\r\n$1\r\nb\r\n$1\r\n2\r\n" + ":-1\r\n"
@@ -49,11 +58,7 @@ func TestTheTTLsOfFieldsDecideWhatIsImported(t *testing.T) {
 		"-WRONGTYPE of key\r\n":    replaced,
 		"-NOPERM for you\r\n":      "HTTL: NOPERM for you",
 	} {
-		conn := resp.NewConn(struct {
-			io.Reader
-			io.Writer
-		}{strings.NewReader(page + reply), io.Discard}, kv.MaxValueBytes)
-		i := &redisImport{from: redisConn{conn}, name: named, limits: kv.Limits{}.WithDefaults()}
+		i := scriptedImport(page + reply)
 		got := ""
 		for r, err := range i.hashes([]string{"h"}) {
 			if err != nil {

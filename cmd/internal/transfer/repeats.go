@@ -8,8 +8,8 @@ import (
 	"github.com/manykv/manykv/internal/records"
 )
 
-// In a file of pairs, a later value of a key replaces an earlier one on purpose, so an import only counts such keys.
-// But if a chosen column has a key twice, it is probably the wrong column, and rows would be lost.
+// In a sequence of pairs, a later value of a key replaces an earlier one on purpose, so an import only counts such keys.
+// But the rows of a table have no such order. If it has a key twice, the column is probably wrong, and rows would be lost.
 
 // uniqueKeys refuses a key that has occurred before. It must know all keys, so it keeps only their 64-bit hashes.
 type uniqueKeys struct {
@@ -18,9 +18,10 @@ type uniqueKeys struct {
 	lines map[uint64]int
 }
 
-// wantsUniqueKeys reports whether a repeated key is an error.
-func wantsUniqueKeys(o *records.Options) bool {
-	return (o.KeyColumn != "" || o.ValueColumn != "") && !o.Accepts(records.RepeatedKeys)
+// wantsUniqueKeys reports whether a repeated key is an error in an input of a format.
+func wantsUniqueKeys(o *records.Options, f records.Format) bool {
+	isTable := f == records.CSV || f == records.Parquet || o.KeyColumn != "" || o.ValueColumn != ""
+	return isTable && !o.Accepts(records.RepeatedKeys)
 }
 
 func (u *uniqueKeys) add(r *records.Record) error {

@@ -30,6 +30,7 @@ func TestASignInATableOfPartsIsAnErrorUnlessItIsAccepted(t *testing.T) {
 			`a={"n":1,"v":null} 10={"n":null,"v":"a"} 5={"n":null,"v":"b"} 2026-12={"n":null,"v":"a"} 2027-01={"n":null,"v":"b"}`},
 		{records.MixedSchemas, files{"a": "old-lz4.parquet", "b": "index-range.parquet"}, "id", `only 1 of 2 parts have the column "n"`,
 			`a={"n":1,"v":null} 10={"n":null,"v":"a"} 5={"n":null,"v":"b"}`},
+		{records.RepeatedKeys, files{"p": "a=1", "q": "a=2"}, "", `the key "a" is in an earlier row too`, "a=1 a=2"},
 		{records.RepeatedKeys, files{"a": "old-lz4.parquet", "b": "old-lz4.parquet"}, "id", `row 1 of b: the key "a" is in an earlier row too`, `a={"n":1} a={"n":1}`},
 	} {
 		dir := t.TempDir()
@@ -74,6 +75,15 @@ func TestARepeatedKeyInAChosenColumnIsNotStored(t *testing.T) {
 		if err := run(records.RepeatedKeys); err != nil || string(m.Values["a"]) != "last" {
 			t.Errorf("%q, accepted: got %v and %q, want the last value", text, err, m.Values["a"])
 		}
+	}
+}
+
+func TestARepeatedKeyInATableOfPairsIsRefused(t *testing.T) {
+	const text = "key,value\na,1\nb,2\na,3\n"
+	m := transfertest.New()
+	_, err := importFrom(t.Context(), Config{Stdin: strings.NewReader(text)}, "-", m, StateFile{})
+	if !strings.HasSuffix(fmt.Sprint(err), "--accept repeated-keys") || string(m.Values["a"]) != "1" {
+		t.Errorf("got %v and %q, want the flag and the first value", err, m.Values["a"])
 	}
 }
 

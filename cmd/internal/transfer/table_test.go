@@ -88,7 +88,7 @@ func TestADirectoryIsOneTable(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		writeParts(t, dir, c.files)
-		if got, says := readTable(dir, c.key, records.MixedSchemas); strings.Join(got, " ") != c.want || !slices.EqualFunc(says, c.says, strings.Contains) {
+		if got, says := readTable(dir, c.key, records.MixedSchemas, records.RepeatedKeys); strings.Join(got, " ") != c.want || !slices.EqualFunc(says, c.says, strings.Contains) {
 			t.Errorf("%s: got %q, %q, want %s, %q", c.name, got, says, c.want, c.says)
 		}
 	}

@@ -19,7 +19,7 @@ type Tally struct {
 	Applied    int         `json:"applied"`
 	NotApplied int         `json:"not_applied"`
 	Unknown    int         `json:"unknown"`
-	Expired    int         `json:"expired,omitempty"`           // pairs omitted because they had expired
+	Expired    int         `json:"expired,omitempty"`           // pairs that had expired, and so deleted their keys
 	Metadata   int         `json:"metadata_left_out,omitempty"` // pairs whose metadata was omitted
 	Found      *int        `json:"found,omitempty"`             // how many of the deleted keys existed; nil means unknown
 	Concerned  []Concerned `json:"concerned,omitempty"`         // the first keys that were not applied or are unknown
@@ -67,24 +67,24 @@ func (t *Tally) add(keys []string, err error) {
 func (c Config) SetAll(ctx context.Context, to setter, pairs iter.Seq2[records.Record, error]) (Tally, error) {
 	c = c.WithDefaults()
 	expired, metadata := 0, 0
-	unexpired := func(yield func(records.Record, error) bool) {
-		for record, err := range pairs {
-			if record.Metadata {
+	t, err := writeAll(ctx, pairs, recordSize, recordKey, func(ctx context.Context, batch []records.Record) error {
+		changes := recordChanges(batch)
+		room := roomWait{cfg: c}
+		w := c.newWrite(ctx, to, changes)
+		w.Wait = func(failed error, _ bool) bool { return room.pause(ctx, failed) }
+		err := room.end(w.Run().Err())
+
+		for i := range batch {
+			if batch[i].Metadata {
 				metadata++
 			}
-			if err == nil && hasExpired(record) {
+			if err == nil && changes[i].Do == kv.ChangeDelete {
 				expired++
-			} else if !yield(record, err) {
-				return
 			}
 		}
-	}
-	t, err := writeAll(ctx, unexpired, recordSize, recordKey, func(ctx context.Context, batch []records.Record) error {
-		room := roomWait{cfg: c}
-		w := c.newWrite(ctx, to, recordChanges(batch))
-		w.Wait = func(failed error, _ bool) bool { return room.pause(ctx, failed) }
-		return room.end(w.Run().Err())
+		return err
 	})
+	t.Applied -= expired
 	t.Expired, t.Metadata = expired, metadata
 	return t, err
 }

@@ -19,7 +19,7 @@ type PairComparison struct {
 	Differing Remarks `json:"differing"`
 }
 
-// VerifyFile compares the types and values of a file's pairs with those of a bucket, except for pairs
+// VerifyFile compares the types and values of a file's pairs with those of a bucket, which may lack pairs
 // that have expired. It does not compare expiries: an import may override them, and a TTL in the file
 // counts from the time of reading.
 func (c Config) VerifyFile(ctx context.Context, name string, from Getter) (*PairComparison, error) {
@@ -48,7 +48,7 @@ func (v *fileComparison) run(ctx context.Context) (*PairComparison, error) {
 			switch same := difference(p.Value, p.Type, stored) == ""; {
 			case same, hasExpired(p.Record) && stored == nil: // an expired pair may have replaced an earlier one
 				delete(differing, p.hash)
-			case !hasExpired(p.Record) && p.hash <= to:
+			case p.hash <= to:
 				differing[p.hash] = p.position
 			}
 			if len(differing) > v.maxDiffering {

@@ -83,6 +83,9 @@ func (f *File) Pairs(o records.Options) iter.Seq2[records.Record, error] {
 		if err == nil {
 			err = r.read(names, &o, yield)
 		}
+		if err == nil {
+			r.rows.End()
+		}
 		if err != nil && !errors.Is(err, errStopped) {
 			yield(records.Record{}, err)
 		}
@@ -154,8 +157,9 @@ func (r *reader) read(names []string, o *records.Options, yield func(records.Rec
 	err := guard(func() error { return r.open(names, o) })
 	for err == nil {
 		var record records.Record
-		err = guard(func() (err error) { record, err = r.next(); return err })
-		if err == nil && !yield(record, nil) {
+		var ok bool
+		err = guard(func() (err error) { record, ok, err = r.next(); return err })
+		if err == nil && ok && !yield(record, nil) {
 			return errStopped
 		}
 	}
@@ -233,11 +237,11 @@ func (r *reader) close() {
 	}
 }
 
-// next reads a row.
-func (r *reader) next() (record records.Record, err error) {
+// next reads a row; ok is false if it is left out.
+func (r *reader) next() (record records.Record, ok bool, err error) {
 	for r.left == 0 {
 		if err := r.nextGroup(); err != nil {
-			return record, err
+			return record, false, err
 		}
 	}
 	if r.index != nil {
@@ -257,14 +261,12 @@ func (r *reader) next() (record records.Record, err error) {
 			}
 		}
 		if err != nil {
-			return record, fmt.Errorf("row %d: column %q: %w", r.row, column.name, err)
+			return record, false, fmt.Errorf("row %d: column %q: %w", r.row, column.name, err)
 		}
 	}
-	if record, err = r.rows.Record(r.row, r.cells); err != nil {
-		return record, fmt.Errorf("row %d: %w", r.row, err)
-	}
+	record, ok, err = r.rows.Record(r.row, r.cells)
 	record.Part = r.part
-	return record, nil
+	return record, ok, err
 }
 
 // nextGroup checks the next row group and starts reading it.

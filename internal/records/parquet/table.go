@@ -160,6 +160,9 @@ func (t *Table) Pairs(o records.Options) iter.Seq2[records.Record, error] {
 				return r.read(t.names, &o, yield)
 			})
 		}
+		if err == nil {
+			rows.End()
+		}
 		if err != nil && !errors.Is(err, errStopped) {
 			yield(records.Record{}, err)
 		}

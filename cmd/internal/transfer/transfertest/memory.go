@@ -94,7 +94,7 @@ func (m *Memory) SetMany(_ context.Context, pairs []kv.Pair) error {
 	return nil
 }
 
-// ChangeMany applies changes that set pairs.
+// ChangeMany applies changes that set or delete pairs.
 func (m *Memory) ChangeMany(_ context.Context, changes []kv.Change) error {
 	if err := m.call(len(changes)); err != nil {
 		return err
@@ -102,6 +102,12 @@ func (m *Memory) ChangeMany(_ context.Context, changes []kv.Change) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, c := range changes {
+		if c.Do == kv.ChangeDelete {
+			delete(m.Values, c.Key)
+			delete(m.TTL, c.Key)
+			delete(m.Types, c.Key)
+			continue
+		}
 		if c.Do != kv.ChangeSet {
 			return fmt.Errorf("%w: a change of kind %d", kv.ErrInvalid, c.Do)
 		}
