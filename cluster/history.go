@@ -33,8 +33,7 @@ type Served struct {
 // History returns the load of the cluster. It omits steps that some nodes have not reported yet.
 func (n *Node) History() History { return n.historyOf(n.history.Loads()) }
 
-// NodeHistory returns the load of one node, in the same steps as History. It has only what that
-// node has reported since this one started.
+// NodeHistory returns the load of one node, in the same steps as History.
 func (n *Node) NodeHistory(node sharding.NodeID) History { return n.historyOf(n.history.LoadsOf(node)) }
 
 func (n *Node) historyOf(steps []history.Load, ended time.Time) History {

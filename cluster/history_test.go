@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/cluster/internal/history"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/virtual"
+	"github.com/manykv/manykv/sharding"
 )
 
 // TestEveryNodeKnowsTheLoadOfAll also checks a node that starts later. Gossip may be lost, so each part begins again if
@@ -45,10 +46,24 @@ func TestEveryNodeKnowsTheLoadOfAll(t *testing.T) {
 				if all := c.knownWrites(); all[1] != all[0] && all[1] != all[2] {
 					return fmt.Sprintf("got %+v, want that n2 knows what another node does", all)
 				}
+				for _, node := range []sharding.NodeID{"n1", "n2", "n3"} {
+					if got, want := writesOf(c.Nodes[1], node), writesOf(c.Nodes[0], node); got != want {
+						return fmt.Sprintf("n2 knows of %d keys that %s has written, want %d", got, node, want)
+					}
+				}
 				return ""
 			})
 		})
 	})
+}
+
+// writesOf returns how many keys a node has written, according to the history of n.
+func writesOf(n *Node, node sharding.NodeID) (keys uint64) {
+	steps, _ := n.history.LoadsOf(node)
+	for _, l := range steps {
+		keys += l.Keys[history.Writes]
+	}
+	return keys
 }
 
 // writeHistory summarises a node's history: the keys that were written, and the most nodes that reported one step.

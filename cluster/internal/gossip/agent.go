@@ -54,6 +54,8 @@ type Agent struct {
 	changed wait.Flag // NodeMeta has changed
 	joining sync.Map  // addresses that are being tried
 
+	askers chan sharding.NodeID // nodes that have requested the load of single nodes
+
 	otherKey sync.Map // addresses whose last answer to a join could not be decrypted
 
 	renewing sync.Mutex // guards cfg.Keys
@@ -82,7 +84,7 @@ const (
 
 // New returns an agent that does not know any nodes yet.
 func New() *Agent {
-	a := &Agent{members: make(map[sharding.NodeID]member)}
+	a := &Agent{members: make(map[sharding.NodeID]member), askers: make(chan sharding.NodeID, maxAskers)}
 	a.ctx, a.stop = context.WithCancelCause(context.Background())
 	return a
 }
@@ -188,6 +190,8 @@ func (a *Agent) run() {
 		a.all.Go(func() { a.discover(list) })
 	}
 	a.all.Go(func() { a.announce(list) })
+	a.all.Go(func() { a.requestHistory(list) })
+	a.all.Go(func() { a.answerHistory(list) })
 	a.rejoin(list)
 }
 
@@ -261,24 +265,6 @@ func (a *Agent) announce(list *memberlist.Memberlist) {
 			a.cfg.Logger.Debug("gossip: update", "error", err)
 		}
 		wait.For(a.ctx, announcePause(list.NumMembers()))
-	}
-}
-
-// reportLoad reports what this node serves to all nodes, until the node stops.
-func (a *Agent) reportLoad() {
-	a.cfg.History.Report(a.ctx, a.cfg.Peers.Self().Name, a.cfg.Meter, a.sendToOthers, a.cfg.Logger)
-}
-
-// sendToOthers sends a datagram to each of the other nodes.
-func (a *Agent) sendToOthers(message []byte) {
-	list := a.list.Load()
-	if list == nil {
-		return
-	}
-	for _, m := range a.others() {
-		if err := list.SendBestEffort(&m.node, message); err != nil {
-			a.cfg.Logger.Debug("gossip: load not sent", "peer", m.node.Name, "error", err)
-		}
 	}
 }
 

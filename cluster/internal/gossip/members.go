@@ -193,10 +193,17 @@ func (d delegate) NotifyConflict(_, other *memberlist.Node) {
 
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// NotifyMsg receives the load of another node.
+// NotifyMsg receives a message of package history. It must not block.
 func (d delegate) NotifyMsg(b []byte) {
-	if err := d.cfg.History.Receive(b); err != nil {
+	asker, err := d.cfg.History.Receive(b)
+	if err != nil {
 		d.cfg.Logger.Debug("gossip: malformed message", "error", err)
+	}
+	if asker != "" {
+		select {
+		case d.askers <- asker:
+		default:
+		}
 	}
 }
 

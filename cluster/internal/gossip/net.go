@@ -3,6 +3,7 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -155,7 +156,16 @@ func (g *network) PacketCh() <-chan *memberlist.Packet { return g.packets }
 func (g *network) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(g.dialing, timeout)
 	defer cancel()
-	return g.trans.DialStream(ctx, addr)
+	conn, err := g.trans.DialStream(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+
+	// memberlist's SendReliable sets no deadline, and would wait for ever for a peer that hangs.
+	if err := conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
 }
 
 func (g *network) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {

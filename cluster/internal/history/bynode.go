@@ -2,14 +2,19 @@ package history
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/manykv/manykv/cluster/internal/peer"
 	"github.com/manykv/manykv/sharding"
 )
 
-// The load of single nodes comes from the same reports as that of the cluster. It is not copied to
-// a node that starts.
+// The load of single nodes comes from the same reports as that of the cluster. It is too large for the snapshots that
+// every join exchanges, so a node that has restored such a snapshot requests it from one peer.
+
+// maxCopyBytes limits the answer to that request, which must arrive within a second or two. It is enough for an hour
+// of about 100 nodes.
+const maxCopyBytes = 4 << 20
 
 // nodeStep is what one node served in one step.
 type nodeStep struct {
@@ -31,6 +36,62 @@ func (h *Recorder) keepLocked(node sharding.NodeID, number int64, l *Load) {
 		steps = steps[1:]
 	}
 	h.byNode[node] = append(steps, nodeStep{number, appendLoads([]byte{peer.WireVersion}, []Load{*l})})
+}
+
+// Request returns a message that asks a peer for the load of single nodes, or nil if this node does not need it. again
+// is false once it is too late to restore anything.
+func (h *Recorder) Request(self sharding.NodeID) (message []byte, again bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.lacksNodesLocked() {
+		return nil, h.justStartedLocked()
+	}
+	return appendRequest(nil, self), true
+}
+
+// lacksNodesLocked reports whether the load of single nodes is missing, and can still be restored.
+func (h *Recorder) lacksNodesLocked() bool { return h.onlyTotals && h.justStartedLocked() }
+
+// Answer returns the answer to a Request, or nil if this node is still waiting for one itself.
+func (h *Recorder) Answer() []byte {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.lacksNodesLocked() {
+		return nil
+	}
+
+	p, _ := h.snapshotLocked()
+	newest := h.next - 1
+	size := 0
+	for _, node := range slices.Sorted(maps.Keys(h.byNode)) {
+		copied := nodeSnapshot{node: node}
+		for _, s := range h.byNode[node] {
+			if ago := newest - s.number; ago < maxSteps {
+				copied.steps = append(copied.steps, nodeStep{ago, s.load})
+				size += len(s.load)
+			}
+		}
+		if len(copied.steps) > 0 && size <= maxCopyBytes {
+			p.nodes = append(p.nodes, copied)
+		}
+	}
+	return p.appendAnswer(nil)
+}
+
+// nodeSnapshot is the load of one node in a snapshot.
+type nodeSnapshot struct {
+	node  sharding.NodeID
+	steps []nodeStep // oldest first, numbered by their positions in the snapshot; never empty
+}
+
+// restoreNodesLocked replaces the load of single nodes. newest is our number for the snapshot's first position.
+func (h *Recorder) restoreNodesLocked(nodes []nodeSnapshot, newest int64) {
+	clear(h.byNode)
+	for _, n := range nodes {
+		for _, s := range n.steps {
+			h.byNode[n.node] = append(h.byNode[n.node], nodeStep{newest - s.number, s.load})
+		}
+	}
 }
 
 // LoadsOf is like Loads, for one node. It returns the same steps, so those that the node has not

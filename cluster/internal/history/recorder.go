@@ -1,6 +1,7 @@
 package history
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
 	"maps"
@@ -79,6 +80,8 @@ type Recorder struct {
 	next      int64 // steps[n%maxSteps] is step n, for the maxSteps numbers below this one
 	reporters map[sharding.NodeID]*reporter
 	byNode    map[sharding.NodeID][]nodeStep // oldest first; never empty
+	// onlyTotals is set while steps reaches further back than byNode, because it was restored without it.
+	onlyTotals bool
 }
 
 // reporter is a node that reports its load.
@@ -144,6 +147,7 @@ func (h *Recorder) add(t *report) {
 type snapshot struct {
 	steps     []Load // newest first
 	reporters []reporterSnapshot
+	nodes     []nodeSnapshot // only in the answer to a Request
 }
 
 // reporterSnapshot is a node whose steps are all included in a snapshot, up to its own step newest.
@@ -157,6 +161,10 @@ type reporterSnapshot struct {
 func (h *Recorder) snapshot() (p snapshot, began time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	return h.snapshotLocked()
+}
+
+func (h *Recorder) snapshotLocked() (p snapshot, began time.Time) {
 	newest := h.advanceLocked() + 1 // for nodes whose steps begin earlier
 	began = time.Now().Add(h.step - time.Since(h.began)%h.step)
 	known := 0
@@ -176,15 +184,26 @@ func (h *Recorder) snapshot() (p snapshot, began time.Time) {
 	return p, began
 }
 
+// justStartedLocked reports whether the next reports still repeat all steps since this node's start.
+func (h *Recorder) justStartedLocked() bool { return h.advanceLocked() < maxSteps+reportSteps }
+
 // restore replaces the history of a node that has just started with the longer one of another
 // node. Steps that are missing there will be reported again.
 func (h *Recorder) restore(p *snapshot) {
-	mine, _ := h.snapshot()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	newest := h.advanceLocked() + 1
-	if newest > maxSteps+reportSteps || len(p.steps) <= len(mine.steps) {
+	mine, _ := h.snapshotLocked()
+	longer := len(p.steps) > len(mine.steps)
+	// The same history can be a step shorter on another node, whose steps begin at other times.
+	completes := h.onlyTotals && len(p.nodes) > 0 && len(p.steps) >= len(mine.steps)-1
+	if !h.justStartedLocked() || !longer && !completes {
 		return
+	}
+
+	newest := h.next - 1
+	h.onlyTotals = len(p.nodes) == 0
+	if !h.onlyTotals {
+		h.restoreNodesLocked(p.nodes, newest)
 	}
 	clear(h.steps[:])
 	for i := range p.steps {
@@ -234,14 +253,25 @@ func (h *Recorder) Report(ctx context.Context, node sharding.NodeID, meter Meter
 	}
 }
 
-// Receive records a message from another node's Report.
-func (h *Recorder) Receive(message []byte) error {
-	r, err := decodeReport(message)
-	if err != nil {
-		return err
+// Receive handles a message from another node's Report, Request or Answer. For a request, it returns the node that is
+// waiting for the answer.
+func (h *Recorder) Receive(message []byte) (asker sharding.NodeID, err error) {
+	if body, ok := bytes.CutPrefix(message, []byte{requestMark}); ok {
+		return decodeRequest(body)
 	}
-	h.add(&r)
-	return nil
+	if body, ok := bytes.CutPrefix(message, []byte{answerMark}); ok {
+		p, err := decodeAnswer(body)
+		if err == nil {
+			h.restore(&p)
+		}
+		return "", err
+	}
+
+	r, err := decodeReport(message)
+	if err == nil {
+		h.add(&r)
+	}
+	return "", err
 }
 
 // Export encodes the history of the cluster, for a node that starts.

@@ -45,6 +45,11 @@ func (p *snapshot) append(dst []byte) []byte {
 
 func decodeSnapshot(b []byte) (snapshot, error) {
 	d := peer.NewDecoder(b)
+	p := readSnapshot(d)
+	return p, d.Finish()
+}
+
+func readSnapshot(d *codec.Decoder) snapshot {
 	p := snapshot{steps: decodeLoads(d)}
 	p.reporters = make([]reporterSnapshot, d.Count(3))
 	for i := range p.reporters {
@@ -53,6 +58,65 @@ func decodeSnapshot(b []byte) (snapshot, error) {
 			d.Fail("a step %d steps ago, want less than %d", t.ago, maxSteps)
 		}
 		p.reporters[i] = t
+	}
+	return p
+}
+
+// The first bytes of requests and answers. Nodes that know only reports take them for unknown versions, and drop them.
+const (
+	requestMark = 0xf0
+	answerMark  = 0xf1
+)
+
+// appendRequest encodes a request for the load of single nodes:
+//
+//	requestMark · version u8 · node string
+func appendRequest(dst []byte, asker sharding.NodeID) []byte {
+	return codec.AppendString(append(dst, requestMark, peer.WireVersion), string(asker))
+}
+
+// decodeRequest decodes what follows the mark.
+func decodeRequest(b []byte) (sharding.NodeID, error) {
+	d := peer.NewDecoder(b)
+	asker := sharding.NodeID(d.String())
+	if err := d.Finish(); err != nil {
+		return "", err
+	}
+	return asker, nil
+}
+
+// appendAnswer encodes a snapshot with the load of single nodes:
+//
+//	answerMark · snapshot · count varint · count × (node string · count varint · count × (ago varint · version u8 · steps))
+func (p *snapshot) appendAnswer(dst []byte) []byte {
+	dst = binary.AppendUvarint(p.append(append(dst, answerMark)), uint64(len(p.nodes)))
+	for _, n := range p.nodes {
+		dst = binary.AppendUvarint(codec.AppendString(dst, string(n.node)), uint64(len(n.steps)))
+		for _, s := range n.steps {
+			dst = append(binary.AppendUvarint(dst, uint64(s.number)), s.load...)
+		}
+	}
+	return dst
+}
+
+// decodeAnswer decodes what follows the mark.
+func decodeAnswer(b []byte) (snapshot, error) {
+	d := peer.NewDecoder(b)
+	p := readSnapshot(d)
+	p.nodes = make([]nodeSnapshot, d.Count(2))
+	for i := range p.nodes {
+		n := &p.nodes[i]
+		n.node = sharding.NodeID(d.String())
+		before := uint64(maxSteps)
+		for range d.Count(loadBytes) {
+			ago, version, loads := d.Uvarint(), d.U8(), decodeLoads(d)
+			if ago >= before || version != peer.WireVersion || len(loads) != 1 {
+				d.Fail("%d steps of version %d, %d steps ago; want one, less than %d ago", len(loads), version, ago, before)
+				break
+			}
+			n.steps = append(n.steps, nodeStep{int64(ago), appendLoads([]byte{version}, loads)})
+			before = ago
+		}
 	}
 	return p, d.Finish()
 }
