@@ -53,7 +53,12 @@ func (t *text) unexpected(got byte, want string, args ...any) error {
 	if len(t.rest()) == 0 {
 		return t.errorf("unexpected end of input, want "+want, args...)
 	}
-	return t.errorf("got %q, want "+want, append([]any{got}, args...)...)
+
+	char := rune(got)
+	if rest := t.rest(); rest[0] == got {
+		char, _ = utf8.DecodeRune(rest) // such as a curly quote
+	}
+	return t.errorf("got %q, want "+want, append([]any{char}, args...)...)
 }
 
 // quoted reads a string and appends it to dst, decoded or, if raw, as written.

@@ -184,6 +184,7 @@ func TestWhatIsNotCertainIsRefused(t *testing.T) {
 		{NDJSON, `{"key":"k","value":"v","metadata":1}`, `unknown field "metadata"`},
 		{"", `{"key":"k","value":"v"`, "line 1: unexpected end of input"},
 		{"", `{"key":"k","value":"v"}]`, `got ']'`},
+		{"", `{"key":"k","value":“v”}`, `got '“'`},
 		{"", `{"key":"k","value":"\x41"}`, `a backslash is written \\`},
 		{"", `{"a":"1",}`, "a ',' before '}': remove it"},
 		{"", "{\"a\":\"\x83\\\x83\"}", "not UTF-8 text"}, // Shift JIS
