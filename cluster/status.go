@@ -32,6 +32,7 @@ func (n *Node) Status() coordinator.NodeStatus {
 	s.MemoryBytes, s.MemoryLimit = residentBytes(), uint64(n.cfg.Memory)
 	s.Goroutines = runtime.NumGoroutine()
 	s.OpenFiles = openFiles()
+	s.Console = n.cfg.Console
 	s.Time = time.Now().UTC()
 	syncs := n.syncTimes()
 	s.SyncSeconds = max(syncs.Pending, syncs.Last).Seconds()

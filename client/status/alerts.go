@@ -20,6 +20,11 @@ const (
 	watchCommand  = "manykv status --watch"
 )
 
+// StartAdvice says how to start a node about whose host nothing is known.
+const StartAdvice = "Start it again on its host, with 'systemctl start manykv' or 'manykv server --config FILE'."
+
+const lostDiskHelp = "Only if its disk is lost, start it with an empty data directory, and run this, which prints the command that replaces it:"
+
 // Problems describes what makes data unavailable: nodes that do not answer, or not at their
 // advertised addresses, and shards without a leader or without disk space.
 func (v *View) Problems() []string { return texts(v.alerts(nil)) }
@@ -36,16 +41,20 @@ func (v *View) alerts(dead map[sharding.NodeID]bool) (out []console.Alert) {
 	var down alike
 	for _, n := range v.Nodes {
 		if n.State == Unreachable && !dead[n.Node] {
+			start := StartAdvice
+			if v.HowToStart != nil {
+				start = v.HowToStart(n.Node)
+			}
 			a := console.Alert{
 				Text:    fmt.Sprintf("node %s is %s: %s", n.Node, n.State, n.failure),
 				Detail:  v.describeOutage(&n, &down),
-				Help:    "Start it again. If its disk is lost, start it with an empty data directory. " + replaceHelp,
+				Help:    start + " It catches up by itself.\n" + lostDiskHelp,
 				Command: statusCommand,
 			}
 			if v.lacksMajority() { // a replacement needs one
-				a.Help, a.Command = "Start it again with its data directory, then wait:", waitCommand
+				a.Help, a.Command = start+"\nIt needs its data directory. Then wait:", waitCommand
 			} else if v.dataRebuilt(&n) {
-				a.Help, a.Command = "Start it again. If it will not return, run:", fmt.Sprintf("manykv node remove %s", n.Node)
+				a.Help, a.Command = start+"\nOnly if it will not return, run:", fmt.Sprintf("manykv node remove %s", n.Node)
 			}
 			if shared, ok := v.sharedAddrAlert(&n); ok {
 				a = shared
@@ -134,7 +143,7 @@ func (v *View) shardNotes() []console.Alert {
 		if s.moving() {
 			moves.addText(s.Shard, s.move()+" is in progress")
 		}
-		for _, line := range s.transfers() {
+		for _, line := range s.transfers(v.size) {
 			transfers.addText(s.Shard, fmt.Sprintf("shard %d: %s", s.Shard, line))
 		}
 		if s.splitting() {

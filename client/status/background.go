@@ -60,7 +60,7 @@ func (v *View) tasks(all bool) (rows []console.Task) {
 	for _, task := range tasks {
 		row := console.Task{Node: string(task.node.Node), Name: task.Name, Share: percent(task.Share), Backlog: "-", Limit: task.node.backgroundLimit()}
 		if task.Backlog > 0 {
-			row.Backlog = size(uint64(task.Backlog))
+			row.Backlog = v.size(uint64(task.Backlog))
 		}
 		rows = append(rows, row)
 	}

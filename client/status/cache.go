@@ -47,7 +47,7 @@ func newCache(s coordinator.CacheStatus) *Cache {
 }
 
 // usage returns the size of the cache and its limit.
-func (c *Cache) usage() string { return size(c.Bytes) + " of " + size(c.Limit) }
+func (c *Cache) usage(format sizeFormat) string { return format(c.Bytes) + " of " + format(c.Limit) }
 
 // hits returns the hit rate, rounded down so that 100% means no misses.
 func (c *Cache) hits() string {
@@ -68,7 +68,7 @@ func cacheTable(nodes []Node) [][]string {
 		if n.MemoryLimit > 0 {
 			limit = size(n.MemoryLimit)
 		}
-		rows = append(rows, []string{string(n.Node), n.Cache.usage(), fmt.Sprint(n.Cache.Pairs), n.Cache.hits(), limit})
+		rows = append(rows, []string{string(n.Node), n.Cache.usage(size), fmt.Sprint(n.Cache.Pairs), n.Cache.hits(), limit})
 	}
 	return rows
 }
@@ -103,5 +103,5 @@ func (v *View) shortfallRemark() string {
 	}
 	return fmt.Sprintf("Reads are slow on %s: the data being read does not fit into the cache, and the disk is at its limit. "+
 		"Raise the setting memory by about %s, or value_cache_bytes by %s if you have set it.",
-		names(nodes), RoughSize(uint64(memoryPerCacheByte*float64(largest))), RoughSize(largest))
+		names(nodes), v.roughSize(uint64(memoryPerCacheByte*float64(largest))), v.roughSize(largest))
 }

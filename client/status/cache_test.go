@@ -24,7 +24,7 @@ idle   0.0 MB of 32 MB   0      -     -
 	if shown.String() != want {
 		t.Errorf("got\n%swant\n%s", &shown, want)
 	}
-	if rows := v.Console().Nodes; rows[0].Cache != "250 MB of 260 MB" || rows[0].Hits != "99%" || rows[2].Cache != "" {
+	if rows := v.Console().Nodes; rows[0].Cache != "238.4 MiB of 248 MiB" || rows[0].Hits != "99%" || rows[2].Cache != "" {
 		t.Errorf("the console shows %+v", rows)
 	}
 }

@@ -37,7 +37,7 @@ func (v *View) diskNotes() []console.Alert {
 	var disks alike
 	for _, n := range v.Nodes {
 		if warning := diskWarnings[n.Disk.State]; warning != "" {
-			text := fmt.Sprintf("%s: %s (%s free)", n.Node, warning, diskSize(n.Disk.Free))
+			text := fmt.Sprintf("%s: %s (%s free)", n.Node, warning, v.roughSize(uint64(n.Disk.Free)))
 			disks.add(n.Node, console.Alert{Text: text, Help: diskHelp, Command: listBucketsCommand, Disk: true})
 		}
 	}

@@ -53,10 +53,11 @@ func TestStatusDescribesEachStateOfADisk(t *testing.T) {
 			t.Errorf("%s: got the problems %q, want none while all shards accept writes", c.state, got)
 		}
 		page := v.Console()
-		if got := texts(page.Notes); !slices.Equal(got, c.notes) {
-			t.Errorf("%s: got the notes %q, want %q", c.state, got, c.notes)
+		want := strings.ReplaceAll(strings.Join(c.notes, "\n"), "50 MB", "47.7 MiB")
+		if got := strings.Join(texts(page.Notes), "\n"); got != want {
+			t.Errorf("%s: got the notes %q, want %q", c.state, got, want)
 		}
-		if n := page.Nodes; n[0].Free != "50 MB" || n[0].Bad != c.red || n[1].Free != "" { // n2 reports no disk
+		if n := page.Nodes; n[0].Free != "47.7 MiB" || n[0].Bad != c.red || n[1].Free != "" { // n2 reports no disk
 			t.Errorf("%s: the console shows %+v", c.state, n)
 		}
 	}

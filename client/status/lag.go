@@ -64,7 +64,7 @@ func (b *backlog) add(s *Shard, r *Replica) {
 	}
 }
 
-func (b *backlog) warning(node sharding.NodeID) console.Alert {
+func (b *backlog) warning(node sharding.NodeID, format sizeFormat) console.Alert {
 	a := console.Alert{Help: "A replica does not count until it has caught up. To follow the progress, run:", Command: watchCommand}
 	if len(b.shards) == 1 {
 		a.Text = fmt.Sprintf("shard %d on %s is %s", b.shards[0], node, describeLag(b.entries))
@@ -73,7 +73,7 @@ func (b *backlog) warning(node sharding.NodeID) console.Alert {
 	}
 	if b.snapshots > 0 {
 		a.Detail = fmt.Sprintf("%s needs %s, and has received %s of about %s.",
-			node, terminal.Count(b.snapshots, "snapshot", "snapshots"), RoughSize(b.received), RoughSize(b.total))
+			node, terminal.Count(b.snapshots, "snapshot", "snapshots"), format(b.received), format(b.total))
 	}
 	return a
 }
@@ -103,24 +103,24 @@ func (v *View) lagWarnings() []console.Alert {
 	}
 	var lagging alike
 	for _, node := range slices.Sorted(maps.Keys(backlogs)) {
-		lagging.add(node, backlogs[node].warning(node))
+		lagging.add(node, backlogs[node].warning(node, v.roughSize))
 	}
 	return lagging.grouped("%d nodes are catching up (%s)")
 }
 
 // transfers describes the snapshots that a shard's replicas are receiving.
-func (s *Shard) transfers() (lines []string) {
+func (s *Shard) transfers(format sizeFormat) (lines []string) {
 	for _, r := range s.Replicas {
 		if r.Received > 0 {
-			lines = append(lines, s.transfer(&r))
+			lines = append(lines, s.transfer(&r, format))
 		}
 	}
 	return lines
 }
 
 // transfer says how much of a snapshot has arrived.
-func (s *Shard) transfer(r *Replica) string {
-	return fmt.Sprintf("%s has received %s of about %s", r.Node, size(r.Received), size(s.snapshotSize(r)))
+func (s *Shard) transfer(r *Replica, format sizeFormat) string {
+	return fmt.Sprintf("%s has received %s of about %s", r.Node, format(r.Received), format(s.snapshotSize(r)))
 }
 
 // snapshotSize estimates the size of a replica's snapshot. Sizes on disk differ between replicas.

@@ -90,7 +90,7 @@ func TestANodeThatCatchesUpShowsHowMuchIsLeft(t *testing.T) {
 	if got := printed(v, false); !strings.Contains(got, want) {
 		t.Errorf("got\n%s\nwant %q", got, want)
 	}
-	if got, want := v.Console().Shards[1].Replicas[2].Is, "20 behind, has 300 MB of about 819 MB"; got != want {
+	if got, want := v.Console().Shards[1].Replicas[2].Is, "20 behind, has 286.1 MiB of about 781.2 MiB"; got != want {
 		t.Errorf("the console shows %q, want %q", got, want)
 	}
 	got, err := json.Marshal(v.Shards[1].Replicas[2])

@@ -74,7 +74,7 @@ func (v *View) oneSlotWarnings() (warnings []console.Alert) {
 		}
 		warnings = append(warnings, console.Alert{
 			Text: fmt.Sprintf("%s %s too large for node %s: it takes %s of the %s that fit there",
-				subject, verb, o.node.Node, RoughSize(o.Bytes), RoughSize(max(o.node.capacity(), o.Bytes))),
+				subject, verb, o.node.Node, v.roughSize(o.Bytes), v.roughSize(max(o.node.capacity(), o.Bytes))),
 			Detail: "Each of its replicas holds all its keys, so more nodes alone do not help.",
 			Help: "Enlarge the volumes. Or add nodes and spread it, which needs room for a second copy, " +
 				"and limits atomic changes to keys with the same hash tag:",

@@ -129,7 +129,7 @@ func (v *View) shardExcerpt(all bool) excerpt[Shard] {
 	if all || count <= fullShards {
 		return excerpt[Shard]{rows: v.Shards}
 	}
-	return newExcerpt(v.Shards, fmt.Sprintf("%d shards, %s, the largest %s", count, RoughSize(bytes), RoughSize(largest)), shardConcerns)
+	return newExcerpt(v.Shards, fmt.Sprintf("%d shards, %s, the largest %s", count, v.roughSize(bytes), v.roughSize(largest)), shardConcerns)
 }
 
 // RoughSize is size with larger units, for sentences. Tables keep one unit, so that their rows are easy to compare.

@@ -2,11 +2,9 @@ package status
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/internal/health"
 	"github.com/manykv/manykv/internal/terminal"
 	"github.com/manykv/manykv/sharding"
@@ -130,62 +128,4 @@ func (s *Shard) lags() string {
 		words = append(words, mark+string(r.Node)+"="+lag)
 	}
 	return strings.Join(words, " ")
-}
-
-// Console returns what the console shows.
-func (v *View) Console() console.Cluster {
-	c := console.Cluster{Level: string(v.Verdict.Level), Summary: v.Verdict.Summary, Alerts: v.alerts(nil), Notes: v.notes()}
-	for _, n := range v.Nodes {
-		row := console.Node{
-			Name: string(n.Node), Addr: n.Addr, Zone: n.Zone, State: n.describe(), Version: n.Version, Until: n.until(), Leads: n.Leads,
-			Bad: !n.working() || n.Disk.State.Full() || n.DiskFailing != "",
-		}
-		if !n.silent() {
-			row.Disk, row.Memory = size(n.JournalBytes+n.StoreBytes), size(n.MemoryBytes)
-		}
-		if n.Disk.Size > 0 {
-			row.Free = diskSize(n.Disk.Free)
-		}
-		if n.MemoryLimit > 0 {
-			row.Memory += " of " + size(n.MemoryLimit)
-		}
-		if n.Cache != nil {
-			row.Cache, row.Hits = n.Cache.usage(), n.Cache.hits()
-		}
-		c.Nodes = append(c.Nodes, row)
-	}
-	if len(c.Nodes) > fullNodes { // the table scrolls, so nodes that do not serve come first
-		c.Nodes = slices.Concat(
-			slices.DeleteFunc(slices.Clone(c.Nodes), func(n console.Node) bool { return !n.Bad }),
-			slices.DeleteFunc(c.Nodes, func(n console.Node) bool { return n.Bad }))
-	}
-	tasks := v.tasks(false)
-	c.Tasks = tasks[:min(len(tasks), maxRows)]
-	c.MoreTasks = len(tasks) - len(c.Tasks)
-	shards := v.shardExcerpt(false)
-	c.ShardSummary, c.MoreShards = shards.summary, shards.more
-	for _, s := range shards.rows {
-		row := console.Shard{Name: fmt.Sprint(s.Shard), Slots: s.slots(), Leader: string(s.Leader)}
-		for _, r := range s.Replicas {
-			row.Replicas = append(row.Replicas, r.console(&s))
-		}
-		c.Shards = append(c.Shards, row)
-	}
-	return c
-}
-
-func (r *Replica) console(s *Shard) console.Replica {
-	is := console.Replica{Node: string(r.Node), Bad: r.outOfService()}
-	switch {
-	case is.Bad || r.Role == absent:
-		is.Is = r.state()
-	case r.NeedsSnapshot:
-		is.Is = fmt.Sprintf("%d behind, has %s of about %s", r.entriesBehind(), RoughSize(r.Received), RoughSize(s.snapshotSize(r)))
-	case r.entriesBehind() > 0:
-		is.Is = fmt.Sprintf("%d behind", r.entriesBehind())
-	}
-	if r.Nonvoter {
-		is.Is += " (does not vote)"
-	}
-	return is
 }

@@ -17,7 +17,7 @@ func (v *View) DescribeMoves(expected int) string {
 	if moves := v.m.Moves(); len(moves) > 0 {
 		text := "moving " + moves[0].String()
 		if s := v.shard(moves[0].Shard); s != nil {
-			text = strings.Join(append([]string{text}, s.transfers()...), ", ")
+			text = strings.Join(append([]string{text}, s.transfers(size)...), ", ")
 		}
 		if len(moves) > 1 {
 			text = fmt.Sprintf("moving %d shards", len(moves))

@@ -18,7 +18,7 @@ func (v *View) replicaWarnings() []console.Alert {
 		for _, r := range s.Replicas {
 			switch works, asked := working[r.Node]; {
 			case r.rebuilding():
-				rebuilding.add(r.Node, s.rebuildWarning(&r))
+				rebuilding.add(r.Node, s.rebuildWarning(&r, v.size))
 			case r.damaged():
 				quarantined.add(r.Node, v.damageWarning(&s, &r))
 			case !r.healthy && slices.Contains(s.voters, r.Node) && (works || !asked):
@@ -82,7 +82,7 @@ func (r *Replica) whyUnready() string {
 const leaderlessHelp = "It cannot be repaired without the other replicas. Keep all data directories, and start the nodes that are down. " +
 	"If the shard still gets no leader, see:"
 
-func (s *Shard) rebuildWarning(r *Replica) console.Alert {
+func (s *Shard) rebuildWarning(r *Replica, format sizeFormat) console.Alert {
 	a := console.Alert{
 		Text:    fmt.Sprintf("shard %d on %s is %s", s.Shard, r.Node, r.describeDamage()),
 		Help:    "Examine the node's disk. To follow the repair, run:",
@@ -92,7 +92,7 @@ func (s *Shard) rebuildWarning(r *Replica) console.Alert {
 		a.Help, a.Command = leaderlessHelp, "manykv recover --help"
 	}
 	if r.Received > 0 {
-		a.Detail = s.transfer(r) + "."
+		a.Detail = s.transfer(r, format) + "."
 	}
 	return a
 }
@@ -193,7 +193,7 @@ func (v *View) checkNotes() []console.Alert {
 	var checks alike
 	for n := range v.reports() {
 		if c := n.Check.Running; c.Requested {
-			checks.addText(n.Node, fmt.Sprintf("node %s has checked %s of about %s", n.Node, diskSize(c.Bytes), diskSize(max(c.Bytes, c.Total))))
+			checks.addText(n.Node, fmt.Sprintf("node %s has checked %s of about %s", n.Node, v.roughSize(uint64(c.Bytes)), v.roughSize(uint64(max(c.Bytes, c.Total)))))
 		}
 	}
 	return checks.grouped("%d nodes are checking their data (%s)")

@@ -64,7 +64,7 @@ func (s *Shard) state(dueToSplit bool) string {
 		mv := sharding.Move{Shard: s.Shard, Adding: s.Adding, Removing: s.Removing}
 		is = append(is, "moving"+strings.TrimPrefix(mv.String(), fmt.Sprintf("shard %d", s.Shard)))
 	}
-	is = append(is, s.transfers()...)
+	is = append(is, s.transfers(size)...)
 	if s.splitting() {
 		is = append(is, fmt.Sprintf("splitting into %d and %d", s.Shard, s.Child))
 	} else if dueToSplit {

@@ -166,7 +166,7 @@ func (v *Verdict) print(w *terminal.Output) {
 	w.Printf("%s\n", v.Summary)
 	for _, f := range v.Findings {
 		w.Printf("\n%s\n", f.Text)
-		for _, line := range []string{f.Detail, f.Help} {
+		for line := range strings.SplitSeq(f.Detail+"\n"+f.Help, "\n") {
 			if line != "" {
 				w.Printf("  %s\n", line)
 			}

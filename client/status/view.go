@@ -43,6 +43,11 @@ type View struct {
 	overQuota []kv.BucketSize // the user's buckets that have reached their quotas
 
 	bucketNames map[uint64]string // by ID; set by AddBuckets for the buckets that outgrow a node
+
+	// HowToStart returns the sentence that tells the console's users how to start a node; nil: StartAdvice.
+	HowToStart func(sharding.NodeID) string `json:"-"`
+
+	binaryUnits bool // set in the copy that Console describes
 }
 
 // Node is the state of a node.

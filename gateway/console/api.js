@@ -15,15 +15,31 @@ async function ask(path, options, take) {
 		})
 		said = await (answer.ok ? take(answer) : answer.json())
 	} catch {
-		throw new Error('This node does not respond, or its response broke off. Try again, or open the console of another node.')
+		if ([414, 431].includes(answer?.status)) throw Object.assign(new Error('The key is too long.'), { code: 'too-large' }) // for a URL
+		throw Object.assign(new Error(`Node ${byId('advice').dataset.node}, which serves this page, does not respond. Try again when it is back.`), { lost: true })
 	}
 	if (answer.ok) return said
-	if (answer.status === 401) said.detail = 'Your secret is no longer valid. Reload the page to sign in again.'
 	throw Object.assign(new Error(plainly[said.code] ?? said.detail), said)
 }
 
-// plainly has sentences for errors whose details describe the cluster's internals.
+// persist repeats a read until the node and the cluster can serve it, and shows meanwhile why they cannot.
+async function persist(load) {
+	for (;;) {
+		try {
+			await load()
+			return trouble()
+		} catch (err) {
+			if (!err.lost && !(err.status >= 500)) throw err
+			if (byId('trouble').firstChild?.textContent !== err.message) trouble(err) // otherwise its details would close
+			await new Promise(done => setTimeout(done, 2000))
+		}
+	}
+}
+
+// plainly has sentences for errors whose details describe the internals of the cluster or of the API.
 const plainly = {
+	'no-such-bucket': `The bucket “${byId('bucket').textContent}” does not exist. It may have been deleted or renamed.`,
+	unauthenticated: 'You have signed out, or your secret is no longer valid.',
 	unavailable: 'The cluster cannot serve this request, probably because nodes are down. The first page shows their state.',
 	unknown: 'The cluster did not confirm this change in time, so it may or may not have been applied. Check before you repeat it.',
 }
@@ -37,22 +53,34 @@ function trouble(err) {
 	const box = byId('trouble')
 	box.hidden = !err
 	box.textContent = err?.message ?? ''
-	if (!plainly[err?.code]) return
+	byId('advice').hidden = !err?.lost
+	if (err) box.scrollIntoView({ block: 'nearest' }) // Save may be far below
+	if (err?.code === 'unauthenticated') { // a reload would lose the input
+		box.append(' ', Object.assign(document.createElement('a'), { href: '/', target: '_blank', textContent: 'Sign in again in a new tab' }), ', then repeat this here.')
+	}
+	if (!['unavailable', 'unknown'].includes(err?.code)) return
 	const details = box.appendChild(document.createElement('details'))
 	details.append(Object.assign(document.createElement('summary'), { textContent: 'Details' }), err.detail)
 }
 
-// invisible matches characters that are invisible or change the direction of text.
-const invisible = /([\x00-\x1f\x7f-\x9f\xad\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff])/
+// invisible matches characters that are invisible, look like a space or an empty box, or change the direction of text.
+// That includes U+E080 to U+E0FF, the bytes of binary Redis keys. Joiners and variation selectors are part of emoji and
+// of some scripts, so they match only where they have no effect.
+const joiner = String.raw`[\u200c\u200d\ufe0e\ufe0f]`
+const invisible = new RegExp(String.raw`((?! |${joiner})[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]|(?<=^|[\0-\x7f\p{Script=Latin}])${joiner}(?!\u20e3))`, 'u')
+const invisibleInKey = new RegExp(`(^ | $|${invisible.source.slice(1)}`, 'u')
 
-// shown returns a key as nodes for the page, with names for its invisible characters.
-function shown(key) {
-	if (key === '') return [mark('(empty key)')]
-	return key.split(invisible).map((part, i) => {
+// shown returns text as nodes for the page, with its invisible characters escaped as in JSON, so that Batch accepts them.
+function shown(text, marked = invisible) {
+	return text.split(marked).map((part, i) => {
 		if (i % 2 === 0) return part
-		return mark({ '\n': '\\n', '\r': '\\r', '\t': '\\t' }[part] ?? '\\u' + part.charCodeAt(0).toString(16).padStart(4, '0'))
+		const units = part.split('').map(unit => '\\u' + unit.charCodeAt(0).toString(16).padStart(4, '0'))
+		return mark({ '\n': '\\n', '\r': '\\r', '\t': '\\t' }[part] ?? units.join(''))
 	})
 }
+
+// shownKey also marks a space at either end.
+const shownKey = key => key === '' ? [mark('(empty key)')] : shown(key, invisibleInKey)
 
 function mark(text) {
 	const span = document.createElement('span')
@@ -65,7 +93,7 @@ function mark(text) {
 function linkTo(key) {
 	const a = document.createElement('a')
 	a.href = '/value?' + new URLSearchParams({ bucket, key })
-	a.append(...shown(key))
+	a.append(...shownKey(key))
 	return a
 }
 

@@ -75,11 +75,7 @@ func (h *Handler) readableBuckets(ctx context.Context, access httpapi.Access, p 
 	if p.LoadFailure != "" {
 		load = bucketLoads{} // unlike an old size, an old rate is of no use
 	}
-	for _, held := range load.heldBack {
-		if len(p.HeldBack) < pageBuckets && access.May(kv.RoleRead, held.Bucket) {
-			p.HeldBack = append(p.HeldBack, held)
-		}
-	}
+	p.HeldBack = readable(load.heldBack, access)
 	rows := make([]bucketRow, 0, len(names))
 	for _, name := range names {
 		if access.May(kv.RoleRead, name) {
@@ -89,6 +85,11 @@ func (h *Handler) readableBuckets(ctx context.Context, access httpapi.Access, p 
 		}
 	}
 	return rows
+}
+
+// readable returns the buckets that are held back, and that the user may read.
+func readable(all []kv.HeldBack, access httpapi.Access) []kv.HeldBack {
+	return slices.DeleteFunc(slices.Clone(all), func(held kv.HeldBack) bool { return !access.May(kv.RoleRead, held.Bucket) })
 }
 
 func (h *Handler) fetchNames(ctx context.Context) ([]string, time.Duration, error) {

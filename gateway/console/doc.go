@@ -8,6 +8,7 @@
 //   - Names, keys and values are shown as text, never as markup.
 //   - Values are shown and stored exactly: the API parses batches, and no script decodes and re-encodes a value as JSON.
 //   - The first page loads within seconds, even if most of the cluster is down.
+//   - An open page outlives its node: it says what to do, links to the other nodes, and continues when the node is back.
 //   - Saving a value never overwrites a newer one that the user has not seen.
 //
 // Config.Look provides the state of the cluster. Sizes, load and actions are fetched for all users together, and

@@ -3,6 +3,8 @@
 // the user chooses another.
 const ends = byId('ends'), after = byId('after') // missing if the user may only read
 
+const maxDays = 36500 // kv.MaxTTL
+
 let end = 0 // when the pair expires, in ms since 1970; 0: never
 let lifetime = 0 // the ms that were left when the page learned of end
 let endChosen = false // the user has changed the form's expiry
@@ -11,6 +13,9 @@ const dateOf = time => new Date(time).toLocaleString()
 const expiry = end => end ? `expires ${dateOf(end)}` : 'never expires'
 const hasEnded = () => end !== 0 && end <= Date.now()
 const keepsEnd = () => !endChosen
+
+// formEnd returns the form's expiry as it was entered.
+const formEnd = () => `${ends.value} ${after.value}`
 
 // setEnd records when the stored pair expires. The form follows, unless the user has chosen an expiry.
 function setEnd(time) {
@@ -49,8 +54,9 @@ function chosenEnd() {
 	if (ends.value !== 'after') return ends.value === 'keep' ? end : 0
 	const [, count, unit] = /^\s*(\d+(?:\.\d+)?)\s*([smhd]?)\s*$/i.exec(after.value) ?? []
 	const ms = count * { '': 1e3, s: 1e3, m: 60e3, h: 3600e3, d: 86400e3 }[unit?.toLowerCase()]
-	if (ms > 0) return Date.now() + ms
+	if (ms > 0 && ms <= maxDays * 86400e3) return Date.now() + ms
 	after.focus()
+	if (ms > 0) throw new Error(`A value can expire after at most ${maxDays}d (100 years). To keep it for good, choose “never”.`)
 	throw new Error('Enter the time until the value expires, such as 90s, 15m, 2h or 7d.')
 }
 
@@ -61,4 +67,5 @@ if (ends) {
 		if (!after.hidden) after.focus()
 	}
 	after.oninput = () => endChosen = true
+	for (const input of [ends, after]) input.addEventListener('input', () => byId('saved').textContent = '')
 }

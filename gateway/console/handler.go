@@ -2,10 +2,8 @@ package console
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"html/template"
 	"net/http"
 	"slices"
@@ -35,6 +33,8 @@ type Config struct {
 	Users func(ctx context.Context) ([]kv.User, error)
 	// History returns the load of a node, or of the whole cluster if the name is empty.
 	History func(node string) History
+	// Node is the name of the node that serves the pages, and HowToStart the sentence that says how to start it.
+	Node, HowToStart string
 	// TLSSetting is the name, in errors, of the setting that enables HTTPS for the pages; default "api_tls".
 	TLSSetting string
 }
@@ -51,6 +51,7 @@ type Handler struct {
 	sizes   cache[map[string]kv.BucketSize]
 	load    cache[bucketLoads]
 	actions cache[[]kv.Action]
+	nodes   cache[[]Node]
 }
 
 // New returns a handler.
@@ -65,18 +66,17 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.cfg.API.ServeHTTP(w, fromScript(r))
 		return
 	}
-	head := w.Header()
-	head.Set("Cache-Control", "no-store")
-	head.Set("Content-Security-Policy", policy)
-	head.Set("Content-Type", "text/html; charset=utf-8")
-	head.Set("Cross-Origin-Resource-Policy", "same-origin")
-	head.Set("Referrer-Policy", "no-referrer")
-	head.Set("X-Content-Type-Options", "nosniff")
+	setHeaders(w)
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		head.Set("Allow", "GET, HEAD")
+		w.Header().Set("Allow", "GET, HEAD")
 		refuse(w, http.StatusMethodNotAllowed, "This page is read-only: use GET.")
 		return
 	}
+	if path == signOutPath {
+		signOut(w, r)
+		return
+	}
+
 	access, ok := h.admit(w, r)
 	if !ok {
 		return
@@ -92,11 +92,33 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.sendTop(w, r, access)
 	case path == activityPath:
 		p := newPage(r, access)
+		p.Own = h.ownNode(r, h.recentNodes(r.Context()))
 		h.addActivity(r.Context(), p)
 		send(w, http.StatusOK, layout, p)
 	default:
 		h.sendFirstPage(w, r, access)
 	}
+}
+
+func setHeaders(w http.ResponseWriter) {
+	head := w.Header()
+	head.Set("Cache-Control", "no-store")
+	head.Set("Content-Security-Policy", policy)
+	head.Set("Content-Type", "text/html; charset=utf-8")
+	head.Set("Cross-Origin-Resource-Policy", "same-origin")
+	head.Set("Referrer-Policy", "no-referrer")
+	head.Set("X-Content-Type-Options", "nosniff")
+}
+
+// Unavailable responds for a node that is starting or stopping: as the API does, or with a page that waits for the node.
+func Unavailable(w http.ResponseWriter, r *http.Request, why error) {
+	if !Serves(r.URL.EscapedPath()) {
+		httpapi.Unavailable(w, r, why)
+		return
+	}
+	setHeaders(w)
+	w.Header().Set("Retry-After", "1")
+	refuse(w, http.StatusServiceUnavailable, why.Error())
 }
 
 func (h *Handler) sendFirstPage(w http.ResponseWriter, r *http.Request, access httpapi.Access) {
@@ -108,69 +130,12 @@ func (h *Handler) sendFirstPage(w http.ResponseWriter, r *http.Request, access h
 	p := newPage(r, access)
 	p.Buckets = &buckets
 	h.fetchPage(r.Context(), access, p)
+	p.Own = h.ownNode(r, p.Nodes)
 	status := http.StatusOK
 	if p.Nodes == nil {
 		status = http.StatusServiceUnavailable
 	}
 	send(w, status, layout, p)
-}
-
-// admit returns the client's access if it may see the page. Otherwise it responds itself.
-func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (access httpapi.Access, ok bool) {
-	_, _, basic := r.BasicAuth()
-	if basic && !private(r) {
-		refuse(w, http.StatusForbidden, fmt.Sprintf(unencrypted, cmp.Or(h.cfg.TLSSetting, "api_tls")))
-		return nil, false
-	}
-	access, problem := h.cfg.API.Admit(w, asBearer(r))
-	switch {
-	case problem == nil:
-		return access, true
-	case problem.Status != http.StatusUnauthorized:
-		refuse(w, problem.Status, problem.Detail)
-	case !private(r):
-		w.Header().Del("WWW-Authenticate") // prevents browsers from asking for the secret and sending it
-		refuse(w, http.StatusForbidden, fmt.Sprintf(unencrypted, cmp.Or(h.cfg.TLSSetting, "api_tls")))
-	default:
-		w.Header().Set("WWW-Authenticate", `Basic realm="manykv: the password is the secret of a user", charset="UTF-8"`)
-		text := "Sign in with any name, and a user's secret as the password. 'manykv user set NAME --secret' creates a secret."
-		if basic {
-			text = "No user has this secret. " + text
-		}
-		refuse(w, http.StatusUnauthorized, text)
-	}
-	return nil, false
-}
-
-// asBearer returns a request with its secret in the form that the API expects. Browsers send it as a password; the API
-// identifies the user by the secret alone.
-func asBearer(r *http.Request) *http.Request {
-	_, secret, basic := r.BasicAuth()
-	if !basic {
-		return r
-	}
-	r = r.Clone(r.Context())
-	r.Header.Set("Authorization", "Bearer "+secret)
-	return r
-}
-
-// scriptHeader is sent with all requests of the pages' scripts.
-const scriptHeader = "Manykv-Console"
-
-// fromScript returns a request for the API. If one of our scripts sent it, the API accepts the secret added by the
-// browser. Browsers also add it to requests of other sites, but those cannot set our header.
-func fromScript(r *http.Request) *http.Request {
-	if r.Header.Get(scriptHeader) == "" || !private(r) {
-		return r
-	}
-	return asBearer(r)
-}
-
-const unencrypted = "A browser would send the user's secret unencrypted over the network. Set %s = true on the node, or open the page at http://localhost, on the same host or through an SSH tunnel."
-
-// private reports whether nobody can read the request in transit: it is encrypted, or from this machine.
-func private(r *http.Request) bool {
-	return r.TLS != nil || httpapi.SameMachine(r)
 }
 
 // statusTimeout limits the wait for the state of the cluster. Browsers refresh every second, so a node that hangs is
@@ -210,9 +175,13 @@ func reasonOf(ctx context.Context, err error) string {
 	return err.Error()
 }
 
-// refuse responds with a page that has only a message.
+// refuse responds with a page that has only a message. If the cause may pass by itself, the page keeps trying.
 func refuse(w http.ResponseWriter, status int, text string) {
-	send(w, status, layout, &page{Refused: true, Alerts: []Alert{{Text: text}}})
+	p := &page{Refused: true, Retries: status >= http.StatusInternalServerError, Alerts: []Alert{{Text: text}}}
+	if p.Retries {
+		p.Alerts[0].Help, p.Alerts[0].Command = "This page keeps trying. If that takes long, other nodes may be down. To find out, run:", "manykv status"
+	}
+	send(w, status, layout, p)
 }
 
 func send(w http.ResponseWriter, status int, layout *template.Template, p any) {

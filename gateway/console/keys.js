@@ -49,7 +49,7 @@ function show(keys, first, next, sorted) {
 	byId('next').hidden = !next
 	byId('exact').hidden = !next || !prefix || keys.includes(prefix)
 	byId('exact').href = linkTo(prefix).href
-	byId('exact').replaceChildren('Open the key ', ...shown(prefix))
+	byId('exact').replaceChildren('Open the key ', ...shownKey(prefix))
 	if (next) byId('next').href = '/keys?' + new URLSearchParams({ bucket, prefix, cursor: next })
 }
 
@@ -123,7 +123,7 @@ addEventListener('keydown', event => {
 	byId('prefix').select()
 })
 
-list().catch(err => {
+persist(list).catch(err => {
 	if (!rows.size) byId('found').textContent = ''
 	trouble(err)
 })

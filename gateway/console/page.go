@@ -48,6 +48,7 @@ type Alert struct {
 // Node is a row in the table of nodes.
 type Node struct {
 	Name, Addr, Zone, State, Version string
+	URL                              string // of its console; empty: unknown
 	Until                            string // expiry date of its certificate
 	Disk, Memory                     string
 	Free                             string // free space on its disk
@@ -87,6 +88,10 @@ type page struct {
 	ReadOnly bool   // the user may write to none of the buckets
 	Admin    bool   // the user may see users and their actions
 	Refused  bool   // the page has only a message
+	Retries  bool   // the reason for the refusal may pass
+
+	Own       ownNode
+	HasSecret bool // the user can sign out
 
 	Top    *kv.Top
 	Bucket string // the only bucket in Top; empty: all
@@ -97,8 +102,24 @@ type page struct {
 func newPage(r *http.Request, access httpapi.Access) *page {
 	return &page{
 		Path: r.URL.Path, At: time.Now().UTC().Format(time.TimeOnly),
-		User: access.User(), Admin: access.May(kv.RoleAdmin, kv.AllBuckets),
+		User: access.User(), Admin: access.May(kv.RoleAdmin, kv.AllBuckets), HasSecret: hasSecret(r),
 	}
+}
+
+// Live reports whether the page refreshes itself.
+func (p *page) Live() bool { return !p.Refused || p.Retries }
+
+// HeldBack returns the buckets whose writes are held back.
+func (p *page) HeldBack() []kv.HeldBack {
+	if p.Top != nil {
+		return p.Top.HeldBack
+	}
+	return p.Buckets.HeldBack
+}
+
+// IsHeldBack reports whether a bucket is among them.
+func (p *page) IsHeldBack(bucket string) bool {
+	return slices.ContainsFunc(p.HeldBack(), func(held kv.HeldBack) bool { return held.Bucket == bucket })
 }
 
 // nameBuckets adds the user's buckets to the first warning about a disk, and to the one about quotas.
@@ -148,20 +169,25 @@ var (
 	markup string
 	//go:embed usage.html
 	usageMarkup string
+	//go:embed shared.html
+	sharedMarkup string
 	//go:embed page.css
-	style string
+	styleSource string
 	//go:embed page.js
-	script string
+	scriptSource string
+
+	// Both are part of a page that browsers fetch every second.
+	style, script = compact(styleSource, stylePadding), compact(scriptSource, scriptPadding)
 
 	layout = template.Must(template.New("page").Funcs(template.FuncMap{
 		"style":  func() template.HTML { return template.HTML("<style>" + style + "</style>") },
 		"script": func() template.HTML { return template.HTML("<script>" + script + "</script>") },
 		"plots":  func() string { return plotsURL },
 		"shown":  shown, "rate": rate, "count": grouped[int64], "size": bytesize.Rough,
-		"hits": HitRate, "join": strings.Join,
+		"hits": HitRate, "advice": advice, "join": strings.Join,
 		"percent": func(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) },
 		"flow":    func(bytes float64) string { return bytesize.Rough(int64(bytes)) },
-	}).Parse(markup + usageMarkup))
+	}).Parse(markup + usageMarkup + sharedMarkup))
 
 	// policy allows only the page's own script and what it loads, and connections to the same node.
 	policy = strings.Join([]string{

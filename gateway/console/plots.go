@@ -43,7 +43,8 @@ var (
 	//go:embed plots.js
 	plotsScript string
 
-	plots = uplotScript + "\nconst plotsStyle = " + toJSON(uplotStyle+plotsStyle) + "\n" + plotsScript
+	// Without strict mode, the functions in the block of plots.js would replace their namesakes in page.js.
+	plots = "'use strict';\n" + uplotScript + "\nconst plotsStyle = " + toJSON(uplotStyle+plotsStyle) + "\n" + plotsScript
 	// plotsURL depends on the script's contents, so that browsers can cache it.
 	plotsURL = plotsPath + "?" + strings.NewReplacer("+", "", "/", "", "'", "", "=", "", "sha256-", "").Replace(digest(plots))[:12]
 )

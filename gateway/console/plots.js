@@ -10,9 +10,10 @@
   const time = ms => ms < 1 ? `${two.format(ms * 1000)} µs` : ms < 1000 ? `${two.format(ms)} ms` : `${two.format(ms / 1000)} s`
   const bytes = n => {
     let unit = 0
-    for (; n >= 1000; unit++) n /= 1000
-    return `${two.format(n)} ${['B', 'kB', 'MB', 'GB', 'TB', 'PB'][unit]}`
+    for (; n >= 999.5; unit++) n /= 1024 // not "1K KiB"
+    return `${three.format(n)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][unit]}`
   }
+  const powersOfTwo = Array.from({ length: 56 }, (_, i) => 2 ** i)
   const clock = (at, length) => new Date(at * 1000).toISOString().slice(11, 11 + length)
   const kinds = [['reads', '--reads'], ['writes', '--writes']]
   const each = of => kinds.map(([name, color]) => ({ name, color, of: h => of(h[name]) }))
@@ -22,7 +23,7 @@
     { title: 'Latency: p50 (dotted), p99', text: time, lines: kinds.flatMap(([name, color]) => [
       { name, color, dash: [2, 3], gaps: true, of: h => h[name].p50 }, { color, gaps: true, of: h => h[name].p99 },
     ]) },
-    { title: 'Disk', together: 'Disk of the fullest node', text: bytes, lines: [{ name: 'log and data', color: '--reads', of: h => h.disk }] },
+    { title: 'Disk', together: 'Disk of the fullest node', text: bytes, ticks: powersOfTwo, lines: [{ name: 'log and data', color: '--reads', of: h => h.disk }] },
   ]
 
   const grid = document.getElementById('plots'), choice = document.getElementById('plotted')
@@ -49,7 +50,7 @@
       },
       axes: [
         { ...axis, size: 26, gap: 8, space: 60, values: (u, at) => at.map(t => clock(t, 5)), incrs: [60, 120, 300, 600, 900, 1800] },
-        { ...axis, size: 52, gap: 6, space: 28, values: (u, at) => at.map(plot.text) },
+        { ...axis, size: 56, gap: 6, space: 28, values: (u, at) => at.map(plot.text), ...plot.ticks && { incrs: plot.ticks } },
       ],
       series: [{}, ...plot.lines.map(line => ({ stroke: color(line.color), width: line.dash ? 1 : 1.5, dash: line.dash, points: { show: false, filter: alone, size: 4 } }))],
       hooks: { setCursor: [() => say(row, cell)], setData: [() => say(row, cell)] },

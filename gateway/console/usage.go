@@ -32,9 +32,12 @@ func (h *Handler) sendTop(w http.ResponseWriter, r *http.Request, access httpapi
 			return
 		}
 	}
+	p.Own = h.ownNode(r, h.recentNodes(r.Context()))
+
 	ctx, cancel := context.WithTimeoutCause(r.Context(), statusTimeout, errSlow)
 	defer cancel()
 	top, err := h.cfg.Top(ctx, p.Bucket, topRows, func(bucket string) bool { return access.May(kv.RoleRead, bucket) })
+	top.HeldBack = readable(top.HeldBack, access)
 	p.Top = &top
 	status := http.StatusOK
 	if err != nil {

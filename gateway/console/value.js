@@ -15,6 +15,8 @@ let unconfirmed = [] // values that were sent since the last confirmed save, and
 let mode = 'text'
 let restore // converts the area's text to bytes
 
+const unsaved = () => changed || endChosen
+
 async function open() {
 	const pair = key === null ? null : await read(key)
 	take(pair)
@@ -31,10 +33,10 @@ async function open() {
 
 // name shows the key as the page's heading.
 function name() {
-	byId('name').replaceChildren(...shown(key))
+	byId('name').replaceChildren(...shownKey(key))
 	byId('name').hidden = false
 	if (may) byId('naming').hidden = true
-	document.title = `${key || '(empty key)'} – ${bucket} – manykv`
+	document.title = `${byId('name').textContent} – ${byId('bucket').textContent} – manykv`
 }
 
 // become names a new key, and updates the page's URL.
@@ -169,12 +171,20 @@ function keep() {
 	typed = false
 }
 
+// refusesInput reports whether the input is not valid in its mode, and then says so.
+function refusesInput() {
+	if (area.readOnly || !check()) return false
+	byId('saved').textContent = mode === 'json' ? 'Not saved. To save it anyway, switch to Text.' : 'Not saved'
+	area.focus()
+	return true
+}
+
 // save writes the value if the key still has the version that was read.
 async function save() {
 	if (showsFields()) return
 	byId('saved').textContent = ''
 	byId('conflict').hidden = true
-	if (typed && check()) return area.focus() // invalid JSON can be saved as text
+	if (refusesInput()) return
 	const own = key ?? byId('key').value
 	if (key === null && !own.trim()) {
 		const question = own ? 'The key has only white space. Save the value under this key?' : 'The key has no name. Save the value under the empty key?'
@@ -184,10 +194,10 @@ async function save() {
 }
 
 async function saveAs(own) {
-	if (hash && !await confirmed(['“', ...shown(own), '” is a hash, and this page saves only strings. Replace the hash with a string?'], 'Replace')) return
+	if (hash && !await confirmed(['“', ...shownKey(own), '” is a hash, and this page saves only strings. Replace the hash with a string?'], 'Replace')) return
 	if (!version && renewEnd()) throw new Error('The old expiry has passed. Check the new one, and save again.')
 	keep()
-	const value = bytes, newEnd = chosenEnd()
+	const value = bytes, newEnd = chosenEnd(), entered = formEnd()
 	byId('saved').textContent = 'Saving…'
 	try {
 		version = await write(own, { bytes, version, end: newEnd })
@@ -200,15 +210,16 @@ async function saveAs(own) {
 		const sent = [...unconfirmed, ...keepsEnd() ? [{ own, value }] : []]
 		if (!pair || pair.hash || !sent.some(was => was.own === own && same(was.value, pair.bytes))) return differ(own, pair, save, 'Overwrite with mine')
 		know(pair)
-		return saveAs(own)
+		return refusesInput() || saveAs(own) // the user may have typed meanwhile
 	}
 	hash = false
 	unconfirmed = []
 	changed = typed || bytes !== value // changed again while saving
 	become(own)
-	resetEnd(newEnd)
+	if (entered === formEnd()) resetEnd(newEnd)
+	else setEnd(newEnd)
 	describe(value.length)
-	byId('saved').textContent = 'Saved'
+	byId('saved').textContent = unsaved() ? 'Your latest changes are not saved yet' : 'Saved'
 }
 
 // differ shows what has become of the key. The user can accept that, or repeat the operation on the new version.
@@ -279,6 +290,7 @@ async function download() {
 
 async function upload(file) {
 	if (file.size > most) throw new Error(`${file.name} has ${size(file.size)}, but values can have at most ${size(most)}.`)
+	if (changed && !await confirmed(['Replace your unsaved changes with “', ...shown(file.name), '”?'], 'Replace')) return
 	put(new Uint8Array(await file.arrayBuffer()))
 	changed = true
 	byId('saved').textContent = `${file.name} (${size(bytes.length)}) is not saved yet`
@@ -306,6 +318,7 @@ byId('modes').onchange = event => {
 	keep()
 	mode = event.target.value
 	show()
+	if (may) byId('saved').textContent = '' // it was about the previous mode
 }
 byId('download').onclick = () => attempt(download)
 area.oninput = () => {
@@ -320,7 +333,7 @@ byId('editor').onsubmit = event => {
 }
 if (may) {
 	byId('delete').onclick = async () => {
-		if (await confirmed(['Delete “', ...shown(key), '”?'], 'Delete')) attempt(remove)
+		if (await confirmed(['Delete “', ...shownKey(key), '”?'], 'Delete')) attempt(remove)
 	}
 	byId('file').onchange = event => {
 		const [file] = event.target.files
@@ -331,7 +344,7 @@ if (may) {
 		put(new Uint8Array())
 		area.focus()
 	}
-	byId('key').oninput = () => byId('about').replaceChildren(...invisible.test(byId('key').value) ? shown(byId('key').value) : [])
+	byId('key').oninput = () => byId('about').replaceChildren(...invisibleInKey.test(byId('key').value) ? shownKey(byId('key').value) : [])
 	byId('key').onkeydown = event => { // only Shift+Enter adds a line break to a key
 		if (event.key !== 'Enter' || event.shiftKey || event.isComposing) return
 		event.preventDefault()
@@ -343,11 +356,11 @@ if (may) {
 		attempt(save)
 	})
 	addEventListener('beforeunload', event => {
-		if (changed) event.preventDefault()
+		if (unsaved()) event.preventDefault()
 	})
 }
 
-attempt(() => open().catch(err => {
+attempt(() => persist(open).catch(err => {
 	byId('about').textContent = ''
 	throw err
 }))

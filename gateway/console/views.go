@@ -31,6 +31,9 @@ type viewData struct {
 	Write  bool   // the user may change pairs of the bucket
 	Admin  bool   // the user may see users
 	Users  []kv.User
+
+	Own       ownNode
+	HasSecret bool // the user can sign out
 }
 
 var (
@@ -54,11 +57,13 @@ var (
 	valueScript string
 	//go:embed batch.js
 	batchScript string
+	//go:embed draft.js
+	draftScript string
 
 	views = map[string]*view{
 		"/keys":  newView("keys", apiScript+previewScript+keysScript, (*Handler).fillBucket),
 		"/value": newView("value", apiScript+pairsScript+formatsScript+expiryScript+valueScript, (*Handler).fillBucket),
-		"/batch": newView("batch", apiScript+previewScript+batchScript, (*Handler).fillBucket),
+		"/batch": newView("batch", apiScript+previewScript+batchScript+draftScript, (*Handler).fillBucket),
 		"/users": newView("users", "", (*Handler).fillUsers),
 	}
 )
@@ -69,8 +74,8 @@ func newView(name, script string, fill func(*Handler, context.Context, *viewData
 	all := template.Must(template.New("").Funcs(template.FuncMap{
 		"style":  func() template.HTML { return template.HTML("<style>" + css + "</style>") },
 		"script": func() template.HTML { return template.HTML(`<script type="module">` + script + "</script>") },
-		"shown":  shown,
-	}).Parse(viewsMarkup))
+		"shown":  shown, "advice": advice,
+	}).Parse(viewsMarkup + sharedMarkup))
 	return &view{
 		layout: all.Lookup(name), fill: fill,
 		policy: strings.Join([]string{
@@ -82,7 +87,11 @@ func newView(name, script string, fill func(*Handler, context.Context, *viewData
 
 // Serves reports whether the console, rather than the API, serves an escaped path.
 func Serves(path string) bool {
-	return path == Path || path == historyPath || path == plotsPath || path == topPath || path == activityPath || views[path] != nil
+	switch path {
+	case Path, historyPath, plotsPath, topPath, activityPath, signOutPath:
+		return true
+	}
+	return views[path] != nil
 }
 
 // serve responds with the page for a user.
@@ -90,11 +99,14 @@ func (v *view) serve(h *Handler, w http.ResponseWriter, r *http.Request, access 
 	query := r.URL.Query()
 	p := &viewData{
 		access: access, At: r.URL.Path, Bucket: query.Get("bucket"), Prefix: query.Get("prefix"),
-		User: access.User(), Admin: access.May(kv.RoleAdmin, kv.AllBuckets),
+		User: access.User(), Admin: access.May(kv.RoleAdmin, kv.AllBuckets), HasSecret: hasSecret(r),
 	}
 	if problem := v.fill(h, r.Context(), p); problem != nil {
 		refuse(w, problem.Status, problem.Detail)
 		return
+	}
+	if p.Bucket != "" {
+		p.Own = h.ownNode(r, h.recentNodes(r.Context()))
 	}
 	w.Header().Set("Content-Security-Policy", v.policy)
 	send(w, http.StatusOK, v.layout, p)
@@ -115,8 +127,8 @@ func (h *Handler) fillBucket(_ context.Context, v *viewData) *httpapi.Problem {
 	return nil
 }
 
-// usersTime limits the wait for the list of users.
-const usersTime = 5 * time.Second
+// usersTime limits the wait for the list of users. It is less than page.js waits for a page that it retries.
+const usersTime = 4 * time.Second
 
 func (h *Handler) fillUsers(ctx context.Context, v *viewData) *httpapi.Problem {
 	if err := v.access.Needs(kv.RoleAdmin, kv.AllBuckets); err != nil {

@@ -199,6 +199,9 @@ The cluster is ready. Press Ctrl-C to stop it. From another shell in this direct
 	}
 	if c.plan.HTTP != 0 {
 		t.Out.Printf("In a browser, http://127.0.0.1:%d/ shows the cluster.\n", c.plan.HTTP)
+		if c.plan.Nodes > 1 {
+			t.Out.Printf("If n1 is down, use http://127.0.0.1:%d/.\n", c.plan.HTTP+1)
+		}
 	}
 }
 

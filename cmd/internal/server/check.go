@@ -32,6 +32,7 @@ type parsed struct {
 	healAfter time.Duration  // the value for cluster.Config.HealAfter
 	databases map[int]string // buckets of Redis databases
 	redisRead kv.Level
+	file      string // the configuration file, set by Load; empty: none
 }
 
 // invalidError is the error about an invalid value of a setting.

@@ -3,6 +3,11 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/manykv/manykv/client"
@@ -21,14 +26,48 @@ func (c *Config) withConsole(node *cluster.Node, api *httpapi.Handler) (pages *c
 		API: api, Look: o.look, Buckets: node.Coordinator().ListBuckets, Users: o.users,
 		Sizes: node.Coordinator().BucketSizes, Top: node.Top, Actions: node.RecentActions,
 		History: func(of string) console.History { return history(node, of) }, TLSSetting: c.chartValue("api_tls"),
+		Node: node.Name(), HowToStart: o.howToStart(sharding.NodeID(node.Name())),
 	}), o.Close
+}
+
+// consoleURL returns where the node's console listens, or "" if other consoles should not link to it. Browsers reach
+// pods only through their Service.
+func (c *Config) consoleURL() string {
+	switch {
+	case c.API == "" || strings.HasSuffix(c.API, ":0") || c.StatefulSet != "":
+		return ""
+	case c.APITLS:
+		return "https://" + c.API
+	}
+	return "http://" + c.API
+}
+
+// howToStart returns a sentence that says how to start a node, judging by how this one, self, was started.
+func (c *Config) howToStart(self string, node sharding.NodeID) string {
+	if c.StatefulSet != "" {
+		return fmt.Sprintf("Kubernetes starts it again: 'kubectl describe pod %s' shows what it waits for.", node)
+	}
+	if filepath.Base(c.file) != self+".toml" {
+		return status.StartAdvice
+	}
+
+	// 'manykv up' and 'manykv recover' keep the files of all nodes in one directory.
+	file, err := filepath.Abs(filepath.Join(filepath.Dir(c.file), string(node)+".toml"))
+	if _, missing := os.Stat(file); err != nil || missing != nil {
+		return status.StartAdvice
+	}
+	if strings.ContainsAny(file, " &;()<>|*?[#") {
+		file = `"` + file + `"`
+	}
+	return fmt.Sprintf("Start it again with 'manykv server --config %s'.", file)
 }
 
 // observer sees the cluster as `manykv status` does on the node's host: through a client with the node's own
 // certificate. It connects when it is first used.
 type observer struct {
-	cfg  client.Config
-	lock chan struct{} // a lock with one place, for the fields below
+	cfg        client.Config
+	howToStart func(sharding.NodeID) string
+	lock       chan struct{} // a lock with one place, for the fields below
 
 	client *client.Client
 	closed bool
@@ -37,7 +76,10 @@ type observer struct {
 }
 
 func (c *Config) newObserver(node *cluster.Node) *observer {
-	return &observer{cfg: c.client(node.Addr()), lock: make(chan struct{}, 1)}
+	return &observer{
+		cfg: c.client(node.Addr()), lock: make(chan struct{}, 1),
+		howToStart: func(of sharding.NodeID) string { return c.howToStart(node.Name(), of) },
+	}
 }
 
 const (
@@ -74,8 +116,24 @@ func (o *observer) look(ctx context.Context) (console.Cluster, error) {
 	if err != nil {
 		return console.Cluster{}, err
 	}
-	o.view, o.at = v.Console(), time.Now()
+
+	v.HowToStart = o.howToStart
+	view := v.Console()
+	keepURLs(view.Nodes, o.view.Nodes)
+	o.view, o.at = view, time.Now()
 	return o.view, nil
+}
+
+// keepURLs gives nodes that are down their earlier URLs. They may be back by the time that a page needs its links.
+func keepURLs(nodes, earlier []console.Node) {
+	for i, n := range nodes {
+		if !n.Bad || n.URL != "" {
+			continue
+		}
+		if j := slices.IndexFunc(earlier, func(e console.Node) bool { return e.Name == n.Name }); j >= 0 {
+			nodes[i].URL = earlier[j].URL
+		}
+	}
 }
 
 // connect returns the client. The caller must hold lock.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	httpapi "github.com/manykv/manykv/gateway/http"
+	"github.com/manykv/manykv/gateway/console"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -37,7 +37,7 @@ func (d *drainer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case d.stopping.Load():
 		d.running.Add(-1)
 		w.Header().Set("Connection", "close")
-		httpapi.Unavailable(w, r, errStopping)
+		console.Unavailable(w, r, errStopping)
 		return
 	case isWatch(r):
 		d.running.Add(-1)

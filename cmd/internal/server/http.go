@@ -18,7 +18,6 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/gateway/console"
-	httpapi "github.com/manykv/manykv/gateway/http"
 )
 
 // Limits of HTTP servers. The API has its own limits for requests with a body, and for responses.
@@ -99,12 +98,7 @@ func (m *monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		api.ServeHTTP(w, r)
 		return
 	}
-	if strings.HasPrefix(path, apiPath) {
-		httpapi.Unavailable(w, r, errOpening)
-		return
-	}
-	w.Header().Set("Retry-After", "1")
-	respond(w, errOpening)
+	console.Unavailable(w, r, errOpening)
 }
 
 // show starts serving the metrics and health of an open node.

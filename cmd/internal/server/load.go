@@ -68,6 +68,7 @@ func (f *Flags) Load(lookupEnv LookupEnv) (*Config, error) {
 		}
 		return nil, exitcode.Usage(err)
 	}
+	c.file = file
 	return c, nil
 }
 

@@ -86,6 +86,7 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	nodeConfig := s.limitMemory(c.node())
 	nodeConfig.Logger = s.Logger
 	nodeConfig.Version = s.Version
+	nodeConfig.Console = c.consoleURL()
 	nodeConfig.Tracer = tracer
 	nodeConfig.Faults = s.faults
 	nodeConfig.Discover = pod.peers(cmp.Or(c.Advertise, c.Listen))

@@ -71,6 +71,7 @@ func TestAFlagWinsOverTheEnvironmentAndThatOverTheFile(t *testing.T) {
 		GossipKeyFile:   filepath.Join(dir, "gossip.key"),
 		FoundedFile:     filepath.Join(dir, "server.toml.founded"),
 		databases:       map[int]string{},
+		file:            filepath.Join(dir, "server.toml"),
 	}
 	if !reflect.DeepEqual(cfg, want) {
 		t.Errorf("got  %+v\nwant %+v", cfg, want)

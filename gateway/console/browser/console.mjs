@@ -9,6 +9,7 @@
 
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { accessSync, constants, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { createServer } from 'node:net'
@@ -26,6 +27,11 @@ const startTime = 180_000 // far more than a start needs, even on a busy machine
 
 const sleep = ms => new Promise(done => setTimeout(done, ms))
 
+// until waits for a condition.
+export async function until(what, holds) {
+	for (const end = Date.now() + startTime; !await holds(); await sleep(50)) assert(Date.now() < end, `timed out before ${what}`)
+}
+
 // start starts a cluster and a browser. flags are additional arguments of 'manykv up'.
 export async function start({ nodes = 3, flags = [] } = {}) {
 	const dir = mkdtempSync(join(tmpdir(), 'manykv-console-'))
@@ -36,25 +42,27 @@ export async function start({ nodes = 3, flags = [] } = {}) {
 	const ended = new Promise(done => up.on('close', done))
 	const atExit = () => up.kill()
 	process.on('exit', atExit) // if a test ends the process
-	let browser
+	let browser, cluster
 	after(async () => {
 		await browser?.close()
 		up.kill()
-		await ended
+		await Promise.all([ended, cluster?.killRestarted()])
 		process.off('exit', atExit)
 		rmSync(dir, { recursive: true })
 	})
-	for (const until = Date.now() + startTime; !said.includes('The cluster is ready'); await sleep(50)) {
-		assert(up.exitCode === null && Date.now() < until, `the cluster did not start: ${said}`)
+	for (const end = Date.now() + startTime; !said.includes('The cluster is ready'); await sleep(50)) {
+		assert(up.exitCode === null && Date.now() < end, `the cluster did not start: ${said}`)
 	}
 	browser = await chromium.launch({ executablePath: findChromium(), args: quiet })
-	return new Cluster(dir, port, browser)
+	cluster = new Cluster(dir, port, browser)
+	return cluster
 }
 
 class Cluster {
 	#dir
 	#port
 	#browser
+	#restarted = [] // the processes that 'manykv up' does not know, each with a promise of its end
 	constructor(dir, port, browser) {
 		[this.#dir, this.#port, this.#browser] = [dir, port, browser]
 	}
@@ -83,15 +91,47 @@ class Cluster {
 		if (pairs.length) await check(await fetch(api + ':set-many', { method: 'POST', body: JSON.stringify(pairs) }))
 	}
 
-	// kill kills a node, like a crash.
-	kill(node) {
-		process.kill(Number(readFileSync(join(this.#dir, `n${node}.pid`), 'utf8')), 'SIGKILL')
+	// file returns the path of a file in the cluster's directory.
+	file(name) {
+		return join(this.#dir, name)
+	}
+
+	// kill kills a node, like a crash. The result resolves when its process is gone.
+	async kill(node) {
+		const pid = Number(readFileSync(this.file(`n${node}.pid`), 'utf8'))
+		process.kill(pid, 'SIGKILL')
+		await until(`n${node} has ended`, () => {
+			try {
+				process.kill(pid, 0)
+			} catch {
+				return true
+			}
+		})
+	}
+
+	// restart starts a node that was killed, with additional flags, and waits until it has opened.
+	async restart(node, ...flags) {
+		const server = spawn(manykv, ['server', '--config', this.file(`n${node}.toml`), ...flags], { stdio: ['ignore', 'ignore', 'pipe'] })
+		let said = ''
+		server.stderr.on('data', text => said += text)
+		this.#restarted.push([server, once(server, 'close')])
+		process.on('exit', () => server.kill('SIGKILL')) // if a test ends the process
+		await until(`n${node} has started`, () => {
+			assert.equal(server.exitCode, null, said)
+			return said.includes('serving the HTTP API')
+		})
+	}
+
+	killRestarted() {
+		for (const [server] of this.#restarted) server.kill('SIGKILL')
+		return Promise.all(this.#restarted.map(([, ended]) => ended))
 	}
 
 	// open returns a new page at a path of the console. The test fails if the page contacts another server or logs an
 	// error, unless that is expected. The options are those of Playwright's newContext.
 	async open(t, path, { node = 1, expected = /^$/, ...options } = {}) {
-		const context = await this.#browser.newContext({ baseURL: this.url(node), ...options })
+		const { baseURL = this.url(node) } = options
+		const context = await this.#browser.newContext({ baseURL, ...options })
 		const page = await context.newPage()
 		const faults = []
 		const fault = text => expected.test(text) || faults.push(text)
@@ -100,7 +140,7 @@ class Cluster {
 			if (['error', 'warning'].includes(said.type())) fault(`${said.type()}: ${said.text()}`)
 		})
 		page.on('request', request => {
-			if (!/^(data|blob):/.test(request.url()) && new URL(request.url()).origin !== this.url(node)) fault(`request: ${request.url()}`)
+			if (!/^(data|blob):/.test(request.url()) && new URL(request.url()).origin !== baseURL) fault(`request: ${request.url()}`)
 		})
 		t.after(async () => {
 			await context.close()
@@ -136,7 +176,7 @@ function findChromium() {
 
 // freePorts returns the first of n consecutive ports that were free a moment ago, below the range from which the
 // system assigns ports.
-async function freePorts(n) {
+export async function freePorts(n) {
 	const free = port => new Promise(done => {
 		const server = createServer().on('error', () => done(false))
 		server.listen(port, '127.0.0.1', () => server.close(() => done(true)))

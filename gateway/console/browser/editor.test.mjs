@@ -195,3 +195,66 @@ test('a conflict shows a hash by its fields', async t => {
 	await page.click('#take')
 	assert.equal(await page.textContent('#fields td'), 'Ada')
 })
+
+test('invalid JSON is saved only as text', async t => {
+	await set('strict', '{"a":1}')
+	const page = await open(t, 'strict')
+	await page.fill('#value', '{"a":')
+	for (const mode of ['text', 'json']) await page.check(`[name=mode][value=${mode}]`)
+	await page.click('#save')
+	await page.waitForSelector('#saved:has-text("Not saved")')
+	assert.equal((await get('strict')).value, '{"a":1}')
+
+	await page.check('[name=mode][value=text]')
+	await page.click('#save')
+	await saved(page)
+	assert.equal((await get('strict')).value, '{"a":')
+	await page.check('[name=mode][value=json]')
+	assert.match(await page.textContent('#remark'), /^Not valid JSON/)
+	assert.equal(await page.textContent('#saved'), '')
+})
+
+test('no change is dropped without a question, or called saved too early', async t => {
+	await set('busy', 'one')
+	const page = await open(t, 'busy')
+	const warns = () => page.evaluate(() => !dispatchEvent(new Event('beforeunload', { cancelable: true })))
+	assert.equal(await warns(), false)
+	await page.selectOption('#ends', 'after')
+	await page.fill('#after', '1h')
+	assert.equal(await warns(), true, 'the expiry is an edit too')
+
+	for (const [input, text] of [['#after', '2h'], ['#value', 'two']]) {
+		await page.route('**/keys/busy', route => page.fill(input, text).then(() => route.continue()), { times: 1 })
+		await page.click('#save')
+		await page.waitForSelector('#saved:has-text("not saved yet")')
+		assert.equal(await warns(), true)
+	}
+	await hasTTL('busy', 7200)
+
+	await page.setInputFiles('#file', { name: 'f', mimeType: 'text/plain', buffer: Buffer.from('file') })
+	await page.waitForSelector('#asked:has-text("Replace your unsaved changes")')
+	await page.keyboard.press('Escape')
+	assert.equal(await page.inputValue('#value'), 'two')
+})
+
+test('errors name the bucket, the expiry and the key', async t => {
+	await cluster.fill('doomed', [{ key: 'k', value: 'v' }])
+	const page = await cluster.open(t, '/value?bucket=doomed&key=k', { expected: /status of 4(04|31)/ })
+	await page.selectOption('#ends', 'after')
+	await page.fill('#after', '99999d')
+	await page.click('#save')
+	await page.waitForSelector('#trouble:has-text("at most 36500d")')
+	await page.fill('#after', '36500d')
+	await page.click('#save')
+	await saved(page)
+
+	await fetch(cluster.url() + '/v1/buckets/doomed', { method: 'DELETE' })
+	await page.click('#save')
+	await page.waitForSelector('#trouble:has-text("The bucket “doomed” does not exist")')
+	assert.equal(await page.inputValue('#value'), 'v')
+
+	await page.goto('/value?bucket=b')
+	await page.fill('#key', 'k'.repeat(30_000))
+	await page.click('#save')
+	await page.waitForSelector('#trouble:text-is("The key is too long.")')
+})

@@ -51,8 +51,9 @@ test('each node has its own plots', async t => {
 	assert.deepEqual(await page.locator('#plots h3').allTextContents(), ['n1 ', 'n2 ', 'n3 '])
 	await page.selectOption('#plotted', 'n2')
 	await page.reload()
-	await page.waitForSelector('#plots figcaption:has-text("log and data") :text-matches("^[0-9.]+ [kM]?B$")')
+	await page.waitForSelector('#plots figcaption:has-text("log and data") :text-matches("^[0-9.]+ ([KM]i)?B$")')
 	assert.deepEqual(await page.locator('#plots h3').allTextContents(), ['n2 '])
+	assert.doesNotMatch(await page.innerText('main'), /\d [kMGT]B/, 'all sizes have binary units')
 
 	const written = async node => (await (await fetch(`${cluster.url()}/history?node=${node}`)).json()).writes.keys.some(n => n > 0)
 	assert.equal((await Promise.all(['n1', 'n2', 'n3'].map(written))).filter(Boolean).length, 1, 'one node led the key that was written')
@@ -72,8 +73,8 @@ test('the nodes show their free disk space', async t => {
 	const { bavail, bsize } = statfsSync(tmpdir()) // the nodes' file system
 	const free = bavail * bsize
 	for (const cell of cells) {
-		const [, number, unit] = cell.match(/^([\d.]+) ([MGT]B)$/) ?? assert.fail(`got "${cell}", want a size`)
-		const shown = number * { MB: 1e6, GB: 1e9, TB: 1e12 }[unit]
+		const [, number, unit] = cell.match(/^([\d.]+) ([MGT]iB)$/) ?? assert.fail(`got "${cell}", want a size`)
+		const shown = number * { MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 }[unit]
 		assert(shown > free / 2 && shown < free * 2, `got ${cell}, want about ${free} bytes`) // other programs write too
 	}
 })

@@ -36,6 +36,27 @@ test('each key has a size, a TTL and a preview', async t => {
 	assert.equal(await overflows(page), false)
 })
 
+test('keys that look alike are shown apart, as Batch accepts them', async t => {
+	const keys = {
+		'bin\ue0ff\ue0fe': 'bin\\ue0ff\\ue0fe', 'bin\ue0fe\ue0ff': 'bin\\ue0fe\\ue0ff', // binary Redis keys
+		'a b': 'a b', 'a\u00a0b': 'a\\u00a0b', 'a b ': 'a b\\u0020', 'a\u200db': 'a\\u200db', 'a\u3164': 'a\\u3164', 'a\u{e0041}': 'a\\udb40\\udc41',
+		'👩‍👧 ❤️ 1️⃣ é': '👩‍👧 ❤️ 1️⃣ é',
+	}
+	await cluster.fill('odd\u202e', Object.keys(keys).map(key => ({ key, value: 'v' })))
+	const page = await cluster.open(t, '/keys?bucket=odd%E2%80%AE')
+	await previewed(page, Object.keys(keys).length)
+	assert.deepEqual((await rowsOf(page)).map(row => row[0]).sort(), Object.values(keys).sort())
+	assert.equal(await page.textContent('#bucket'), 'odd\\u202e')
+
+	await page.click('#keys a:has-text("ue0ff") >> nth=0')
+	await page.waitForSelector('#content')
+	assert.equal(await page.title(), 'bin\\ue0fe\\ue0ff – odd\\u202e – manykv')
+	await page.click('nav a:text-is("Batch")')
+	await page.fill('#lines', Object.values(keys).map(key => `"${key}"`).join('\n'))
+	await page.click('#run')
+	await page.waitForSelector('#sum:text-is("9 keys")')
+})
+
 test('previews of large values pause', async t => {
 	await cluster.fill('large', Array.from({ length: 25 }, (_, i) => ({ key: `k${i}`, value: '' })))
 	const page = await cluster.open(t, 'about:blank')

@@ -15,6 +15,7 @@ const maxPairs = 30_000 // ends a failing test after 2 GB
 
 test('an import beside a service is shown as held back, and says so', { timeout: 120_000 }, async t => {
 	const page = await cluster.open(t, '/', { viewport: { width: 360, height: 740 } })
+	const top = await cluster.open(t, '/top', { viewport: { width: 360, height: 740 } })
 	assert.equal(await page.locator('#held-back').count(), 0)
 	const service = setInterval(() => fetch(`${cluster.url()}/v1/buckets/prices/keys/k`).then(answer => answer.text()).catch(() => {}), 50)
 	t.after(() => clearInterval(service))
@@ -32,6 +33,11 @@ test('an import beside a service is shown as held back, and says so', { timeout:
 	pipeline(input(), load.stdin).catch(() => {}) // the exit code shows a failure
 
 	await page.waitForSelector('#held-back tr:has-text("nightly.load-"):has-text("n1")')
+	await page.waitForSelector('#buckets tbody th:has-text("nightly.load-"):has-text("held back")')
+	await page.waitForSelector('#held:has-text("Writes to 1 bucket are held back")')
+	await top.waitForSelector('#top-buckets tbody th:has-text("nightly.load-"):has-text("held back")')
+	await top.waitForSelector('#held-back tr:has-text("nightly.load-"):has-text("n1")')
+	assert.equal(await overflows(top), false)
 	await page.waitForSelector('#tasks tr:has-text("bulk-writes")')
 	await page.waitForSelector('#pacing:has-text("This is normal")')
 	assert.equal(await page.locator('main > :last-child').getAttribute('id'), 'pacing', 'nothing moves when its height changes')

@@ -72,9 +72,15 @@ test('pictures', async t => {
 	await save(batch, 'console-batch')
 
 	cluster.kill(3)
-	const alert = await cluster.open(t, '/', { ...sized(800), colorScheme: 'dark' })
+	const alert = await cluster.open(t, 'about:blank', { ...sized(800), colorScheme: 'dark' })
+	await alert.route('/', async route => { // hides the test's temporary directory
+		const response = await route.fetch()
+		await route.fulfill({ response, body: (await response.text()).replaceAll(cluster.file(''), '/home/ann/cluster') })
+	})
+	await alert.goto('/')
 	await alert.waitForSelector('.alert:has-text("nothing is listening")')
 	await alert.waitForSelector('.alert:has-text("no leader")', { state: 'detached' })
 	await alert.waitForSelector('#plots canvas')
 	await save(alert, 'console-alert')
+	await alert.unrouteAll({ behavior: 'wait' })
 })

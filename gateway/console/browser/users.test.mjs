@@ -69,7 +69,7 @@ test('the page reports a removed secret', async t => {
 	await page.fill('#value', 'late')
 	await cluster.manykv('user', 'remove', 'gone')
 	await page.click('#save')
-	await page.waitForSelector('#trouble:has-text("Reload the page to sign in again")')
+	await page.waitForSelector('#trouble:has-text("your secret is no longer valid")')
 })
 
 test('pages of other sites cannot use the secret added by the browser', async t => {
