@@ -24,7 +24,8 @@ func post(c *Cluster, n *Node, path, body string) (response string) {
 		r, w := httptest.NewRequest(http.MethodPost, "http://localhost/v1/buckets/"+path, strings.NewReader(body)), httptest.NewRecorder()
 		r.Header.Set("Idempotency-Key", path)
 		api.ServeHTTP(w, r)
-		if response = w.Body.String(); w.Code != http.StatusOK {
+		response = w.Body.String()
+		if w.Code != http.StatusOK {
 			return fmt.Errorf("%d %s", w.Code, response)
 		}
 		return nil

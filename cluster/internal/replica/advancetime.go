@@ -32,7 +32,7 @@ func (r *Replica) advanceTime(ctx context.Context, to uint64) error {
 	}
 	r.stamping.Lock()
 	if c := r.termClock(); c != nil && r.Now() < to {
-		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: to, at: r.cfg.Uptime(), final: c.final})
+		r.clock.CompareAndSwap(c, &shardClock{term: c.term, base: to, at: r.cfg.Uptime.Now(), final: c.final})
 	}
 	r.stamping.Unlock()
 	if err := r.sweepOnce(ctx, codec.AppendSweep(nil, 1)); err != nil {

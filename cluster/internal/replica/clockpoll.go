@@ -51,12 +51,12 @@ func (s *Set) PollClocks(ctx context.Context) {
 
 // pollClocks asks one peer. After a failure, the next round asks again.
 func (s *Set) pollClocks(ctx context.Context, node sharding.NodeID) {
-	sent := s.cfg.Uptime()
+	sent := s.cfg.Uptime.Now()
 	answer, err := s.cfg.Peers.Clocks(ctx, node)
 	if err != nil {
 		return
 	}
-	received, d := s.cfg.Uptime(), peer.NewDecoder(answer)
+	received, d := s.cfg.Uptime.Now(), peer.NewDecoder(answer)
 	wall := int64(d.U64())
 	led, err := wire.DecodeTermClocks(d.Rest())
 	if err != nil || d.Err() != nil {
@@ -75,5 +75,5 @@ func (s *Set) pollClocks(ctx context.Context, node sharding.NodeID) {
 //	version u8 · Unix ms u64 · wire.TermClocks
 func (s *Set) ServeClocks() []byte {
 	led := wire.TermClocks{Clocks: s.Clocks()}
-	return led.Append(binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, uint64(s.cfg.Wall().UnixMilli())))
+	return led.Append(binary.BigEndian.AppendUint64([]byte{peer.WireVersion}, uint64(s.cfg.Host.Wall().UnixMilli())))
 }

@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"log/slog"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -14,7 +13,9 @@ import (
 	"github.com/manykv/manykv/fsm"
 	"github.com/manykv/manykv/internal/background"
 	"github.com/manykv/manykv/internal/health"
+	"github.com/manykv/manykv/internal/host/uptime"
 	"github.com/manykv/manykv/internal/memory"
+	"github.com/manykv/manykv/internal/testhook/simhost"
 	"github.com/manykv/manykv/raftlog"
 	"github.com/manykv/manykv/sharding"
 	"github.com/manykv/manykv/transport/raftnet"
@@ -39,11 +40,11 @@ type Config struct {
 	Peers       Peers
 	Confirmer   *readindex.Confirmer
 	Dir         directory
-	Version     func() int           // the cluster's format version
-	Uptime      func() time.Duration // the clock on which shard time runs
-	Wall        func() time.Time
-	MetaApplied func()      // called after the catalogue may have changed
-	Fatal       func(error) // stops the node after a failed write
+	Format      format
+	Uptime      uptime.Clock // the clock on which shard time runs
+	Host        simhost.Host // for the wall clock; the zero value is the real one
+	MetaApplied func()       // called after the catalogue may have changed
+	Fatal       func(error)  // stops the node after a failed write
 	Logger      *slog.Logger
 
 	reached         func(step string) // for tests: called at each step of a split; may be nil
@@ -64,6 +65,11 @@ type leadership interface {
 	// Successor returns the voter that should replace a leader that cannot serve its shard, or "". The voter
 	// must have committed minCommit.
 	Successor(ctx context.Context, leader *Replica, minCommit uint64) raft.ServerID
+}
+
+type format interface {
+	// Version returns the cluster's format version.
+	Version() int
 }
 
 type directory interface {

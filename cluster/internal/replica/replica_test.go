@@ -150,7 +150,7 @@ func TestShardTime(t *testing.T) {
 	_, r = alone(t)
 	testkit.Must(t, r.Open())
 	awaitLeads(t, r)
-	r.clock.Store(&shardClock{term: r.State().Term, base: 5000, at: r.cfg.Uptime() - 3*time.Second})
+	r.clock.Store(&shardClock{term: r.State().Term, base: 5000, at: r.cfg.Uptime.Now() - 3*time.Second})
 	if got := datadir.ReadStamp(r.stamp()); got < 8000 || got > 8000+uint64(time.Hour.Milliseconds()) {
 		t.Errorf("a stamp of %d three seconds after 5000, want 8000 or a little more", got)
 	}
@@ -171,7 +171,7 @@ func TestClockOfAnEarlierTermIsNotUsed(t *testing.T) {
 	r := s.lone(&sharding.Group{Shard: 81, Generation: 1, Replicas: []sharding.NodeID{"n1"}}, data)
 	testkit.Must(t, r.Open())
 	awaitLeads(t, r)
-	r.clock.Store(&shardClock{term: r.raft.Load().CurrentTerm() - 1, at: r.cfg.Uptime() - 24*time.Hour})
+	r.clock.Store(&shardClock{term: r.raft.Load().CurrentTerm() - 1, at: r.cfg.Uptime.Now() - 24*time.Hour})
 	if got := datadir.ReadStamp(r.stamp()); got > uint64(time.Hour.Milliseconds()) {
 		t.Errorf("a stamp of %d ms in a shard that has just begun", got)
 	}

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -114,13 +113,17 @@ func newSet(t *testing.T) *Set {
 		Catalogue: catalogue, Store: store, Logs: logs, Votes: votes, Applied: applied, JournalBytes: 1 << 30, Writes: &memory.Budget{MaxBytes: 1 << 20},
 		Net:   raftnet.Config{Self: raft.ServerAddress(datadir.ServerOf(self)), Sender: nobody{}, DialBulk: nobody{}.DialBulk},
 		Peers: peers, Confirmer: confirmer, Dir: founded{first}, MetaApplied: func() {},
-		Version: func() int { return codec.NewestVersion }, Uptime: uptime.Process().Now, Wall: time.Now,
+		Format: newestFormat{}, Uptime: uptime.Process(),
 		Fatal: fatal, Logger: slog.New(slog.DiscardHandler),
 	})
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, s.Close()) })
 	return s
 }
+
+type newestFormat struct{}
+
+func (newestFormat) Version() int { return codec.NewestVersion }
 
 // lone returns the only replica of a group that is not in the map, founded by this node.
 func (s *Set) lone(g *sharding.Group, m fsm.Machine) *Replica {

@@ -44,12 +44,12 @@ type shardClock struct {
 
 // newClock returns a clock that shows base now.
 func (r *Replica) newClock(term, base uint64) *shardClock {
-	return &shardClock{term: term, base: base, at: r.cfg.Uptime()}
+	return &shardClock{term: term, base: base, at: r.cfg.Uptime.Now()}
 }
 
 // read returns the time that a clock shows now.
 func (r *Replica) read(c *shardClock) uint64 {
-	return c.base + uint64((r.cfg.Uptime() - c.at).Milliseconds())
+	return c.base + uint64((r.cfg.Uptime.Now() - c.at).Milliseconds())
 }
 
 // lastStamp describes the last stamp that a replica has made.
@@ -221,7 +221,7 @@ func (r *Replica) stamp() []byte {
 		next.term, next.time = c.term, max(next.time, r.read(c))
 	}
 
-	afterGap := r.lastStamp.leavesGap(next) && r.data != nil && r.cfg.Version() >= codec.GapsVersion
+	afterGap := r.lastStamp.leavesGap(next) && r.data != nil && r.cfg.Format.Version() >= codec.GapsVersion
 	r.lastStamp = next
 	return datadir.Stamp(next.time, afterGap)
 }

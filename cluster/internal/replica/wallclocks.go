@@ -67,7 +67,7 @@ func (w *wallClocks) bootTimes() bootTimes {
 		earliest = append(earliest, read.wall-read.received.Milliseconds()-1)
 		latest = append(latest, read.wall-read.sent.Milliseconds()+1)
 	}
-	own := wallReading{sent: w.cfg.Uptime(), wall: w.cfg.Wall().UnixMilli(), received: w.cfg.Uptime()}
+	own := wallReading{sent: w.cfg.Uptime.Now(), wall: w.cfg.Host.Wall().UnixMilli(), received: w.cfg.Uptime.Now()}
 	add(own)
 
 	w.mu.Lock()
@@ -87,7 +87,9 @@ func (w *wallClocks) bootTimes() bootTimes {
 }
 
 // now returns the earliest current Unix time, in ms, that a reading allows.
-func (w *wallClocks) now(read bootTimes) int64 { return read.earliest + w.cfg.Uptime().Milliseconds() }
+func (w *wallClocks) now(read bootTimes) int64 {
+	return read.earliest + w.cfg.Uptime.Now().Milliseconds()
+}
 
 // settle takes a reading that rests on enough clocks, and returns the boot time with which to save epochs. It ignores
 // a step until that has lasted for stableAfter. While no reading has lasted that long, it keeps the latest one, which

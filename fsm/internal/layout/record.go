@@ -113,7 +113,8 @@ func DecodeRecord(b []byte) (Record, error) {
 		LastClient: d.U64(),
 	}
 	if parts&withGaps != 0 {
-		if r.Gaps = d.U64(); r.Gaps == 0 || r.Gaps > r.Time {
+		r.Gaps = d.U64()
+		if r.Gaps == 0 || r.Gaps > r.Time {
 			d.Fail("gaps of %d ms, want 1 to the shard's time of %d", r.Gaps, r.Time)
 		}
 	}
