@@ -21,12 +21,32 @@ import (
 const tagMask = 1<<24 - 1
 
 // cursorFormat describes the cursors of one handle.
-type cursorFormat struct{ handle, tag uint64 }
+type cursorFormat struct {
+	handle, tag uint64
+	replacement bool // the name has had other contents
+}
 
 func (b *Bucket) cursors() cursorFormat {
 	handle := b.handle()
-	generation := max(bucketid.Generation(handle), bucketid.FirstGeneration)
-	return cursorFormat{handle: handle, tag: 1 + sharding.Hash(handle, []byte{generation})%tagMask}
+	if b.ref.IsReplacement(handle) {
+		return cursorFormat{handle: handle, tag: tagOf(handle, bucketid.Generation(handle)), replacement: true}
+	}
+	return cursorFormat{handle: handle, tag: tagOf(handle, bucketid.FirstGeneration)}
+}
+
+func tagOf(handle uint64, generation uint8) uint64 {
+	return 1 + sharding.Hash(handle, []byte{generation})%tagMask
+}
+
+// accepts reports whether a cursor belongs to the contents. After a rename is reversed, it may have the tag of any
+// earlier generation.
+func (f cursorFormat) accepts(cursor uint64) bool {
+	for generation := uint8(bucketid.FirstGeneration); !f.replacement && generation < bucketid.Generation(f.handle); generation++ {
+		if cursor&tagMask == tagOf(f.handle, generation) {
+			return true
+		}
+	}
+	return cursor == 0 || cursor&tagMask == f.tag
 }
 
 func (f cursorFormat) ofHash(hash uint64) uint64 { return hash&^tagMask | f.tag }
@@ -62,7 +82,7 @@ func (b *Bucket) firstHash(ctx context.Context, cursor uint64) (uint64, error) {
 	if err := b.awaitHandle(ctx); err != nil {
 		return 0, err
 	}
-	if cursor == 0 || cursor&tagMask == b.cursors().tag {
+	if b.cursors().accepts(cursor) {
 		return cursor &^ tagMask, nil
 	}
 	// The cursor may be newer than the handle. The caller starts over if the lookup finds other contents.

@@ -27,9 +27,12 @@ func TestCursorsBelongToTheirContents(t *testing.T) {
 			t.Errorf("bucket %x has the tags %x and %x, want the same one for its plain handle", id, plain.tag, first.tag)
 		}
 		for _, other := range []uint64{bucketid.Handle(id, 2), bucketid.Handle(id+1, 1), bucketid.Handle(id+1, 2)} {
-			if pinnedBucket(other, other).cursors().tag == first.tag {
+			if pinnedBucket(other, id).cursors().accepts(first.ofKey("a")) {
 				t.Errorf("handle %x accepts the cursors of bucket %x", other, id)
 			}
+		}
+		if restored := bucketid.Handle(id+1, 2); pinnedBucket(restored, restored).cursors().accepts(first.ofKey("a")) {
+			t.Errorf("a restored bucket accepts the cursors of bucket %x", id)
 		}
 	}
 }

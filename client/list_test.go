@@ -167,7 +167,6 @@ func TestClosedClients(t *testing.T) {
 		defer cancel()
 		failed := b.Set(unknown, "a", nil)
 		late := b.NewWriter(client.WriterConfig{Delay: time.Hour})
-		testkit.Must(t, late.Set(ctx, "a", nil))
 		testkit.Must(t, c.Close())
 		close(resume)
 		first := func(all iter.Seq2[string, error]) (err error) {
@@ -253,7 +252,7 @@ func TestClosedClients(t *testing.T) {
 				_, err := b.DeletePrefix(ctx, "a")
 				return err
 			},
-			"Writer.Close": late.Close,
+			"Set of an open Writer": func() error { return late.Set(ctx, "a", nil) },
 			"Writer.Set": func() error {
 				w := b.NewWriter(client.WriterConfig{})
 				testkit.Must(t, w.Close())

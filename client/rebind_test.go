@@ -78,7 +78,7 @@ func (r *reloader) load(name string) {
 func (r *reloader) replace() {
 	next := r.t.Name() + ".new"
 	r.load(next)
-	expectError(r.t, "replace", r.admin.ReplaceBucket(r.t.Context(), r.t.Name(), next, kv.ReplaceOptions{KeepAs: r.keptName()}), nil)
+	expectError(r.t, "replace", r.admin.ReplaceBucket(r.t.Context(), r.t.Name(), next, kv.ReplaceOptions{KeepAs: r.keptName(), MinPairs: "1"}), nil)
 }
 
 // beforeSecond runs f before the second batch of an operation.

@@ -104,6 +104,7 @@ func testNumbersAndVersions(t *testing.T, s *site) {
 
 	first := strings.TrimSpace(s.must("", "cas", "stats", "lock", "mine", "--absent"))
 	s.expect(0, `{"key":"lock","value":"mine","version":`+first+"}\n", "get", "stats", "lock", "--with-version")
+	s.run(`{"key":"lock","value":"edited","version":1}`, "set-many", "stats").mustRefuse(t, `cannot check a "version"`, "manykv cas")
 	s.run("", "cas", "stats", "lock", "yours", "--absent").mustFail(t, exitcode.Conflict, "conflict: the key has version "+first+",")
 	second := strings.TrimSpace(s.must("\x00\xff", "cas", "stats", "lock", "-", "--version", first, "--through"))
 	s.run("", "cas", "stats", "lock", "late", "--version", first).mustFail(t, exitcode.Conflict, "the key has version "+second+",")

@@ -32,7 +32,7 @@ not be listed. Every other key is listed exactly once. Keys are printed as they 
 in pages of at most 1,000. If a page fails after several attempts, if the command is
 interrupted, or if --limit ends the listing, the cursor of the next page is printed on
 standard error. A cursor is a number, and 0 is the beginning. A bucket that has been replaced,
-renamed, restored or recreated refuses its earlier cursors.
+restored or recreated refuses its earlier cursors.
 
 In an ordered bucket ('manykv bucket set --ordered'), the nodes scan only the matching keys,
 and the keys are printed in byte order as they arrive. --from and --to select a range: from

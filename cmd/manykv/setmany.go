@@ -48,7 +48,7 @@ func setManyCommand(t *cli) *cobra.Command {
 		Short: "Set many keys, from arguments or standard input",
 		Long:  setManyHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			input.IgnoreExpiry = lasts != 0
+			input.IgnoreExpiry, input.RefuseVersions = lasts != 0, true
 			given, err := pairArgs(args[1:], &input)
 			if err != nil {
 				return err

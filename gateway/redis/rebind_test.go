@@ -14,7 +14,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/coordinator/admin"
-	"github.com/manykv/manykv/coordinator/wire"
+	messages "github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
 	"github.com/manykv/manykv/internal/testkit/virtual"
@@ -54,7 +54,7 @@ func replaceDirectly(ctx context.Context, c *coordinator.Coordinator, name, with
 	if err != nil {
 		return err
 	}
-	return admin.Switch(ctx, c.Buckets, wire.BucketRequest{Op: wire.BucketReplace, Name: name, Source: with, ID: handle, ReplaceOptions: o})
+	return admin.Switch(ctx, c.Buckets, messages.BucketRequest{Op: messages.BucketReplace, Name: name, Source: with, ID: handle, ReplaceOptions: o})
 }
 
 // publish may run on a goroutine of the server.

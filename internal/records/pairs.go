@@ -42,8 +42,8 @@ func (r *jsonReader) typeOf(o *object) kv.Type {
 	return kv.TypeString
 }
 
-// plainPair converts an object in manykv's own format or that of Workers KV. It ignores the version
-// that `get --with-version` adds. For the other fields see expiry and hasMetadata.
+// plainPair converts an object in manykv's own format or that of Workers KV. By default it ignores
+// the version that `get --with-version` adds. For the other fields see expiry and hasMetadata.
 func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 	var key, text, encoded *field
 	isBase64, isHash := false, o.isHash()
@@ -55,6 +55,8 @@ func (r *jsonReader) plainPair(o *object) (string, []byte, error) {
 			text = f
 		case f.name == encodedColumn:
 			encoded = f
+		case f.name == "version" && r.asked.RefuseVersions:
+			return "", nil, errors.New(`this command cannot check a "version"; 'manykv cas' does, and 'manykv import' ignores it`)
 		case f.name == "version", f.name == expiresField, f.name == ttlField:
 		case isHash && (f.name == typeField || f.name == hashField || f.name == encodedHashField):
 		case r.asked.Format == NDJSON || !slices.Contains(workersFields, f.name):

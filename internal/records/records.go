@@ -109,6 +109,8 @@ type Options struct {
 	ExpiryAs ExpiryAs
 	// IgnoreExpiry ignores when pairs expire.
 	IgnoreExpiry bool
+	// RefuseVersions makes the version of a pair an error, for a command that its user could take for a conditional write.
+	RefuseVersions bool
 	// NoFlags keeps flags of commands out of the errors about JSON lines and signs.
 	NoFlags bool
 	// Accept has the signs of missing or misread input that are not errors.
