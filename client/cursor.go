@@ -9,6 +9,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -23,26 +24,33 @@ const tagMask = 1<<24 - 1
 // cursorFormat describes the cursors of one handle.
 type cursorFormat struct {
 	handle, tag uint64
-	replacement bool // the name has had other contents
+	m           *sharding.Map // identifies the cluster
+	replacement bool          // the name has had other contents
 }
 
 func (b *Bucket) cursors() cursorFormat {
 	handle := b.handle()
-	if b.ref.IsReplacement(handle) {
-		return cursorFormat{handle: handle, tag: tagOf(handle, bucketid.Generation(handle)), replacement: true}
-	}
-	return cursorFormat{handle: handle, tag: tagOf(handle, bucketid.FirstGeneration)}
+	return cursorsOf(handle, b.conn.coord.Map(), b.ref.IsReplacement(handle))
 }
 
-func tagOf(handle uint64, generation uint8) uint64 {
-	return 1 + sharding.Hash(handle, []byte{generation})%tagMask
+func cursorsOf(handle uint64, m *sharding.Map, replacement bool) cursorFormat {
+	f := cursorFormat{handle: handle, m: m, replacement: replacement}
+	f.tag = f.tagOf(bucketid.FirstGeneration)
+	if replacement {
+		f.tag = f.tagOf(bucketid.Generation(handle))
+	}
+	return f
+}
+
+func (f cursorFormat) tagOf(generation uint8) uint64 {
+	return 1 + sharding.Hash(numbering.Unique(f.handle, f.m), []byte{generation})%tagMask
 }
 
 // accepts reports whether a cursor belongs to the contents. After a rename is reversed, it may have the tag of any
 // earlier generation.
 func (f cursorFormat) accepts(cursor uint64) bool {
 	for generation := uint8(bucketid.FirstGeneration); !f.replacement && generation < bucketid.Generation(f.handle); generation++ {
-		if cursor&tagMask == tagOf(f.handle, generation) {
+		if cursor&tagMask == f.tagOf(generation) {
 			return true
 		}
 	}

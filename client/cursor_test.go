@@ -9,6 +9,7 @@ import (
 	"github.com/manykv/manykv/coordinator/names"
 	"github.com/manykv/manykv/coordinator/wire"
 	"github.com/manykv/manykv/internal/bucketid"
+	"github.com/manykv/manykv/internal/numbering"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
 )
@@ -21,24 +22,30 @@ func pinnedBucket(handle, origin uint64) *Bucket {
 
 func TestCursorsBelongToTheirContents(t *testing.T) {
 	const timed = 1 << 50
+	m := &sharding.Map{Cluster: 5}
 	for _, id := range []uint64{7, timed, timed | sharding.OneSlot} {
-		first := pinnedBucket(bucketid.Handle(id, 1), id).cursors()
-		if plain := pinnedBucket(id, id).cursors(); plain.tag != first.tag {
-			t.Errorf("bucket %x has the tags %x and %x, want the same one for its plain handle", id, plain.tag, first.tag)
-		}
-		for _, other := range []uint64{bucketid.Handle(id, 2), bucketid.Handle(id+1, 1), bucketid.Handle(id+1, 2)} {
-			if pinnedBucket(other, id).cursors().accepts(first.ofKey("a")) {
-				t.Errorf("handle %x accepts the cursors of bucket %x", other, id)
+		cursor := cursorsOf(bucketid.Handle(id, 1), m, false).ofKey("a")
+		for what, c := range map[string]struct {
+			f    cursorFormat
+			want bool
+		}{
+			"its plain handle":    {cursorsOf(id, m, false), true},
+			"a renamed bucket":    {cursorsOf(bucketid.Handle(id, 2), m, false), true},
+			"a recovered cluster": {cursorsOf(id, &sharding.Map{Cluster: numbering.RecoveredCluster(5, 1<<40)}, false), true},
+			"an undo":             {cursorsOf(bucketid.Handle(id, 3), m, true), false},
+			"a replacement":       {cursorsOf(bucketid.Handle(id+1, 2), m, true), false},
+			"a restored bucket":   {cursorsOf(bucketid.Handle(id+1, 2), m, false), false},
+			"a counted bucket":    {cursorsOf(7, &sharding.Map{Cluster: 6}, false), false},
+		} {
+			if got := c.f.accepts(cursor); got != c.want {
+				t.Errorf("%s accepts the cursor of bucket %x: got %v, want %v", what, id, got, c.want)
 			}
-		}
-		if restored := bucketid.Handle(id+1, 2); pinnedBucket(restored, restored).cursors().accepts(first.ofKey("a")) {
-			t.Errorf("a restored bucket accepts the cursors of bucket %x", id)
 		}
 	}
 }
 
 func TestKeysAtTheNextCursorMoveToTheNextPage(t *testing.T) {
-	f := pinnedBucket(bucketid.Handle(7, 2), 6).cursors()
+	f := cursorsOf(bucketid.Handle(7, 2), nil, true)
 	search := func(yield func(coordinator.Page, error) bool) {
 		for _, keys := range [][]string{{"a", "b"}, {"c", "d"}} {
 			yield(coordinator.Page{Keys: keys, Next: sharding.HashString(7, keys[1]) + 1}, nil)

@@ -36,7 +36,9 @@ func TestGuestRebindsToAReplacedBucket(t *testing.T) {
 			}
 			testkit.Must(t, b.SetBulk(ctx, pairs))
 		}
-		replace := func(with string) { testkit.Must(t, c.ReplaceBucket(ctx, "first", with, kv.ReplaceOptions{})) }
+		replace := func(with string) {
+			testkit.Must(t, c.ReplaceBucket(ctx, "first", with, kv.ReplaceOptions{MinPairs: "1"}))
+		}
 		grant, err := Buckets(c, map[string]string{"": "first"})(ctx, "")
 		testkit.Must(t, err)
 		p := newSpinGuest(t, betweenPages{grant.Bucket, func() { replace("third") }})

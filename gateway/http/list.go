@@ -84,18 +84,25 @@ type cursorFormat struct {
 }
 
 // cursorsOf returns that format. Nodes of format 20 expect some cursors without a tag or suffix.
-func cursorsOf(handle uint64, version int) (f cursorFormat) {
+func cursorsOf(handle uint64, m *sharding.Map, version int) (f cursorFormat) {
+	number := bucketid.Stable(handle)
+	if version >= codec.CursorsVersion {
+		number = numbering.Unique(handle, m)
+	}
+
 	all := version >= codec.CursorsVersion || bucketid.Generation(handle) > bucketid.FirstGeneration
 	if all || numbering.IsTimed(handle) {
-		f.mask, f.tag = math.MaxUint16, 1+bucketid.Stable(handle)%math.MaxUint16
+		f.mask, f.tag = math.MaxUint16, 1+number%math.MaxUint16
 	}
 	if all {
-		f.suffix = "." + strconv.FormatUint(bucketid.Stable(handle), 36)
+		f.suffix = "." + strconv.FormatUint(number, 36)
 	}
 	return f
 }
 
-func (c *request) cursors() cursorFormat { return cursorsOf(c.handle, c.h.cfg.Store.Format()) }
+func (c *request) cursors() cursorFormat {
+	return cursorsOf(c.handle, c.h.cfg.Store.Map(), c.h.cfg.Store.Format())
+}
 
 // byHash returns a page of keys, ordered by their hashes.
 func (c *request) byHash(list scan.ListFunc, prefix, cursor string, limit int) (Keys, error) {

@@ -56,7 +56,7 @@ type cursorFormat struct {
 }
 
 // cursorsOf returns that format. Nodes of format 20 expect some cursors to have a shorter tag, or none.
-func cursorsOf(bucket uint64, version int) cursorFormat {
+func cursorsOf(bucket uint64, m *sharding.Map, version int) cursorFormat {
 	f := cursorFormat{shift: tagShift}
 	newest := version >= codec.CursorsVersion
 	if !newest && !numbering.IsTimed(bucket) && bucketid.Generation(bucket) <= bucketid.FirstGeneration {
@@ -66,12 +66,17 @@ func cursorsOf(bucket uint64, version int) cursorFormat {
 		f.shift, f.slot = oneSlotTagShift, sharding.FirstHash(sharding.SlotOf(sharding.HashString(bucket, "")))
 	}
 
-	tags := uint64(markedCursor)>>f.shift - 1
-	f.mark = markedCursor | (1+bucketid.Stable(bucket)%tags)<<f.shift
+	number, tags := bucketid.Stable(bucket), uint64(markedCursor)>>f.shift-1
+	if newest {
+		number = numbering.Unique(bucket, m)
+	}
+	f.mark = markedCursor | (1+number%tags)<<f.shift
 	return f
 }
 
-func (s *Server) cursors(bucket uint64) cursorFormat { return cursorsOf(bucket, s.cfg.Store.Format()) }
+func (s *Server) cursors(bucket uint64) cursorFormat {
+	return cursorsOf(bucket, s.cfg.Store.Map(), s.cfg.Store.Format())
+}
 
 // cursorAt is cursorOf for a scan of a bucket.
 func (f cursorFormat) cursorAt(hash uint64) uint64 {

@@ -49,7 +49,7 @@ func newSpreadStore() *memoryStore {
 
 func (m *memoryStore) store() redis.Store {
 	return redis.Store{Read: m, State: m, Search: m, Write: m, Change: m, Buckets: m, Changes: m, Replicas: func() int { return 3 },
-		Format: func() int { return codec.NewestVersion }}
+		Map: func() *sharding.Map { return nil }, Format: func() int { return codec.NewestVersion }}
 }
 
 const bucketID = sharding.HashTags | sharding.OneSlot | 1

@@ -14,6 +14,7 @@ import (
 
 	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/gateway/redis"
+	"github.com/manykv/manykv/internal/codec"
 )
 
 // hashed is a store whose keys have hashes chosen by the test: a key consists of its hash and a number.
@@ -41,8 +42,14 @@ func (h *hashed) ListFiltered(_ context.Context, _, cursor uint64, _ coordinator
 // first or the last pages.
 // It runs in real time, because package rapid asks for the deadline of the test.
 func TestScansAreWhole(t *testing.T) {
+	for _, format := range []int{codec.OldestVersion, codec.CursorsVersion} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { testScansAreWhole(t, format) })
+	}
+}
+
+func testScansAreWhole(t *testing.T, format int) {
 	fake, store := &hashed{}, newSpreadStore().store()
-	store.Search = fake
+	store.Search, store.Format = fake, func() int { return format }
 	w := dial(t, serve(t, redis.Config{Store: store}).Addr().String())
 	scan := func(t *rapid.T, cursor uint64, count int) (keys []string, next uint64) {
 		w.send(fmt.Sprintf("scan %d count %d\r\n", cursor, count))
@@ -74,6 +81,9 @@ func TestScansAreWhole(t *testing.T) {
 			missing[key] = true
 		}
 		old, change := rapid.Bool().Draw(t, "a node of the first version begins"), rapid.IntRange(0, 10).Draw(t, "page of the change")
+		if format >= codec.CursorsVersion { // every node knows tags
+			old, change = false, math.MaxInt
+		}
 		cursor, count := uint64(0), rapid.IntRange(1, 20).Draw(t, "count")
 		for page := 0; page == 0 || cursor != 0; page++ {
 			if page > 2*(1+len(fake.keys)) {

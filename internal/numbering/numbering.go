@@ -55,6 +55,14 @@ func IsTimed(bucket uint64) bool {
 	return minTimed <= number && number < minReserved
 }
 
+// Unique returns a number for a handle that no bucket of an unrelated cluster has. Only counted IDs need the map for that.
+func Unique(handle uint64, m *sharding.Map) uint64 {
+	if IsTimed(handle) || m == nil {
+		return bucketid.Stable(handle)
+	}
+	return bucketid.Stable(handle) + (m.Cluster&inherited)<<16
+}
+
 // Leap is the least by which the log indexes and the epoch of a recovered cluster are ahead of those in the
 // directories from which it was built. It is more than the number of entries that a shard gets in years.
 const Leap = 1_000_000_000_000
