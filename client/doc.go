@@ -52,7 +52,8 @@
 // # Administration
 //
 // A [Client] also manages buckets ([Client.CreateBucket], [Client.SetQuota]), users ([Client.AddUser]) and
-// nodes ([Client.AddNode], [Client.DrainNode]). [Client.Status] and [Client.Top] report health and load.
+// nodes ([Client.AddNode], [Client.DrainNode]). [Client.Status] and [Client.Top] report health and load, and
+// [Client.Ping] is for readiness checks.
 //
 // # Only for manykv's own commands
 //
