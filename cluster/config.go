@@ -153,7 +153,7 @@ type Config struct {
 	// Console is the URL of the node's console, shown in its status, so that other consoles can link to it. An empty or
 	// unspecified host stands for that of the node's address. Default: none.
 	Console string
-	// Faults is for package kvtest and `manykv up --faults`. Leave it nil.
+	// Faults is for package kvtest and `manykv up`. Leave it nil.
 	Faults *fault.Injector `json:"-"`
 }
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,12 +45,10 @@ type Cluster struct {
 	timeout time.Duration
 	members *testcluster.Cluster[cluster.Config, *cluster.Node]
 	faults  *fault.Injector
+	control *fault.Control
 	nodes   []*Node
 	client  *client.Client
 	layout  *sharding.Map // from currentMap
-
-	armed  []armedFault // the faults since the last Heal or RequireFired
-	missed []string     // describes the faults that Heal has ended before they fired
 }
 
 // StartCluster starts a cluster on 127.0.0.1, and waits until it serves. It is removed when the test
@@ -64,6 +62,7 @@ func StartCluster(t testing.TB, cfg Config) *Cluster {
 		t.Fatalf("kvtest: a timeout of %v, want more than 0", cfg.Timeout)
 	}
 	c := &Cluster{t: t, timeout: cmp.Or(cfg.Timeout, defaultTimeout), faults: fault.NewRepeatable()}
+	c.control = fault.NewControl(c.faults)
 	t.Cleanup(c.release) // first, so that it runs after the nodes have closed
 	c.members = testcluster.New(t, cluster.Open, cmp.Or(cfg.Nodes, defaultNodes), func(i int, node *cluster.Config) {
 		node.Faults = c.faults
@@ -78,10 +77,10 @@ func StartCluster(t testing.TB, cfg Config) *Cluster {
 		})
 	})
 	t.Cleanup(func() {
-		for _, missed := range c.takeMissed() {
+		for _, missed := range c.control.TakeMissed() {
 			t.Logf("kvtest: %s; Cluster.RequireFired makes this fail the test", missed)
 		}
-		c.faults.Heal()
+		c.control.Heal()
 		for _, n := range c.nodes {
 			n.closeGateways()
 		}
@@ -172,24 +171,20 @@ func (c *Cluster) currentMap() *sharding.Map {
 // Leader waits until the shard of a key has a leader with a majority, and returns that node.
 func (c *Cluster) Leader(b *client.Bucket, key string) *Node {
 	c.t.Helper()
-	shard := c.Shard(b, key)
-	return c.onLeader(shard, func(ctx context.Context, leader fault.Leader) error {
-		_, err := leader.ShardTime(ctx, shard)
+	var addr string
+	c.must(func(ctx context.Context) (err error) {
+		addr, err = c.control.Leader(ctx, c.Shard(b, key))
 		return err
 	})
+	return c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n.addr == addr })]
 }
 
-// onLeader tries a call that only a shard's leader can make on each node in turn, until it succeeds.
-func (c *Cluster) onLeader(shard sharding.Shard, call func(context.Context, fault.Leader) error) (leader *Node) {
+// must fails the test unless a call that waits for leaders succeeds.
+func (c *Cluster) must(call func(context.Context) error) {
 	c.t.Helper()
-	testkit.Eventually(c.t, func() string {
-		for _, n := range c.nodes {
-			if shards := c.faults.Leader(n.addr); shards != nil && call(c.t.Context(), shards) == nil {
-				leader = n
-				return ""
-			}
-		}
-		return fmt.Sprintf("kvtest: shard %d has no leader; a majority of its nodes must run and reach each other", shard)
-	})
-	return leader
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Limit)
+	defer cancel()
+	if err := call(ctx); err != nil {
+		c.t.Fatalf("kvtest: %v", err)
+	}
 }

@@ -3,13 +3,13 @@ package kvtest
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/manykv/manykv/client"
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/testcluster"
-	"github.com/manykv/manykv/coordinator/fault"
 	"github.com/manykv/manykv/internal/wait"
 )
 
@@ -18,9 +18,7 @@ import (
 // replaced or renamed.
 func (c *Cluster) FailShard(b *client.Bucket, key string) {
 	c.t.Helper()
-	shard := c.Shard(b, key)
-	c.faults.Change(func(s *fault.State) { s.FailedShards = append(s.FailedShards, shard) })
-	c.expectOnce(fmt.Sprintf("FailShard(%q)", key), func() bool { return c.faults.ShardFailureFired(shard) })
+	c.control.FailShard(fmt.Sprintf("FailShard(%q)", key), c.Shard(b, key))
 }
 
 // LoseNextAnswer makes the next write of any client fail with kv.ErrUnknown, although it is applied.
@@ -33,7 +31,7 @@ func (c *Cluster) FailShard(b *client.Bucket, key string) {
 // It replaces an earlier loss, delay or broken connection that still waits for a write. To lose several
 // answers, use [Cluster.LoseNextAnswers].
 func (c *Cluster) LoseNextAnswer(keys ...string) {
-	c.lose("LoseNextAnswer", &fault.Loss{Message: fault.Answer, Attempts: 1, Keys: keys, Switches: len(keys) == 0})
+	c.control.LoseNextAnswers("LoseNextAnswer", 1, keys)
 }
 
 // LoseNextAnswers is [Cluster.LoseNextAnswer] for n answers in a row. Each write counts once, and so
@@ -43,13 +41,13 @@ func (c *Cluster) LoseNextAnswers(n int, keys ...string) {
 	if n < 1 {
 		c.t.Fatalf("kvtest: LoseNextAnswers(%d), want at least 1", n)
 	}
-	c.lose("LoseNextAnswers", &fault.Loss{Message: fault.Answer, Attempts: n, Keys: keys, Switches: len(keys) == 0})
+	c.control.LoseNextAnswers("LoseNextAnswers", n, keys)
 }
 
 // LoseNextRequest is like [Cluster.LoseNextAnswer], but the write is not applied until it is retried.
 // A program cannot tell the two apart, so test it with both.
 func (c *Cluster) LoseNextRequest(keys ...string) {
-	c.lose("LoseNextRequest", &fault.Loss{Message: fault.Request, Attempts: 1, Keys: keys, Switches: len(keys) == 0})
+	c.control.LoseNextRequest("LoseNextRequest", keys)
 }
 
 // DelayNextRequest is like [Cluster.LoseNextRequest], but the request still arrives when you call deliver,
@@ -57,19 +55,10 @@ func (c *Cluster) LoseNextRequest(keys ...string) {
 // It does not if Client.Retry has settled it, if its own client has written one of its keys since, or if it came from a
 // Redis or HTTP client and any other write to its bucket and shard has gone first. deliver fails the test if no write has been delayed. It never delays a switch.
 func (c *Cluster) DelayNextRequest(keys ...string) (deliver func()) {
-	loss := &fault.Loss{Message: fault.Request, Attempts: 1, Keys: keys}
-	call := c.lose("DelayNextRequest", loss)
+	arrive := c.control.DelayNextRequest("DelayNextRequest", keys)
 	return func() {
 		c.t.Helper()
-		requests := c.faults.LostRequests(loss)
-		if len(requests) == 0 {
-			c.t.Fatalf("kvtest: %s has not fired, so there is nothing to deliver", call)
-		}
-		for _, request := range requests {
-			c.onLeader(request.Shard, func(ctx context.Context, leader fault.Leader) error {
-				return fault.Deliver(ctx, leader, request)
-			})
-		}
+		c.must(arrive)
 	}
 }
 
@@ -78,32 +67,19 @@ func (c *Cluster) DelayNextRequest(keys ...string) (deliver func()) {
 //
 // If the write comes from another kind of client, it only loses its answer, and the fault has not fired.
 func (c *Cluster) BreakNextConnection(keys ...string) {
-	c.lose("BreakNextConnection", &fault.Loss{Message: fault.Answer, Attempts: 1, Keys: keys, Breaks: true})
-}
-
-// lose puts a loss in force, and returns its description for reports.
-func (c *Cluster) lose(method string, loss *fault.Loss) (call string) {
-	call = method
-	if len(loss.Keys) > 0 {
-		call += fmt.Sprintf(" for the keys %q", loss.Keys)
-	}
-	c.faults.LoseNext(loss)
-	c.armed = append(c.armed, armedFault{call, loss.Attempts, func() int { return c.faults.Fired(loss) }})
-	return call
+	c.control.BreakNextConnection("BreakNextConnection", keys)
 }
 
 // FillDisks makes writes fail with kv.ErrNoSpace until [Cluster.Heal]. Reads and deletes still work.
 // It uses no disk space.
 func (c *Cluster) FillDisks() {
-	c.faults.Change(func(s *fault.State) { s.DisksFull = true })
-	c.expectOnce("FillDisks()", c.faults.FullDisksFired)
+	c.control.FillDisks("FillDisks()")
 }
 
 // Heal ends all faults, starts the nodes that are stopped, and waits until all nodes serve.
 func (c *Cluster) Heal() {
 	c.t.Helper()
-	c.missed = c.takeMissed()
-	c.faults.Heal()
+	c.control.Heal()
 	for i, n := range c.nodes {
 		if c.members.Nodes[i] == nil {
 			n.start()
@@ -144,15 +120,17 @@ func (c *Cluster) AdvanceTime(d time.Duration) {
 	if d < 0 {
 		c.t.Fatalf("kvtest: AdvanceTime(%v), want at least 0", d)
 	}
-	for _, g := range c.currentMap().Groups {
-		var now uint64
-		c.onLeader(g.Shard, func(ctx context.Context, leader fault.Leader) (err error) {
-			now, err = leader.ShardTime(ctx, g.Shard)
-			return err
-		})
-		to := now + uint64(d.Milliseconds()) + 1 // TTLs are rounded up
-		c.onLeader(g.Shard, func(ctx context.Context, leader fault.Leader) error {
-			return leader.AdvanceTime(ctx, g.Shard, to)
-		})
+	c.must(func(ctx context.Context) error { return c.control.AdvanceTime(ctx, c.currentMap(), d) })
+}
+
+// RequireFired fails the test unless calls have met all faults since the last RequireFired, including those
+// that were healed or replaced. Otherwise a test with a misspelt key passes, although nothing has failed.
+// Without RequireFired, such faults are only logged when the test ends.
+//
+// It does not cover the faults of a [Node] or [Cluster.AdvanceTime], which take effect without a call.
+func (c *Cluster) RequireFired() {
+	c.t.Helper()
+	if missed := c.control.TakeMissed(); len(missed) > 0 {
+		c.t.Fatalf("kvtest: %s", strings.Join(missed, "; "))
 	}
 }

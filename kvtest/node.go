@@ -9,7 +9,6 @@ import (
 
 	"github.com/manykv/manykv/cluster"
 	"github.com/manykv/manykv/cluster/gateways"
-	"github.com/manykv/manykv/coordinator/fault"
 	httpapi "github.com/manykv/manykv/gateway/http"
 	"github.com/manykv/manykv/gateway/redis"
 	"github.com/manykv/manykv/internal/testkit"
@@ -48,7 +47,7 @@ func (n *Node) Restart() {
 // Isolate cuts the node off from the other nodes until [Cluster.Heal]. Clients still reach it. Go clients
 // move on to other nodes, but its Redis and HTTP clients get errors after Config.Timeout.
 func (n *Node) Isolate() {
-	n.c.faults.Change(func(s *fault.State) { s.Isolated = append(s.Isolated, n.addr) })
+	n.c.control.Isolate(n.addr)
 }
 
 // Slow delays the messages between the node and the other nodes, in each direction, until [Cluster.Heal].
@@ -57,12 +56,7 @@ func (n *Node) Slow(delay time.Duration) {
 	if delay < 0 {
 		n.c.t.Fatalf("kvtest: Slow(%v), want at least 0", delay)
 	}
-	n.c.faults.Change(func(s *fault.State) {
-		if s.Delays == nil {
-			s.Delays = make(map[string]time.Duration)
-		}
-		s.Delays[n.addr] = delay
-	})
+	n.c.control.Slow(n.addr, delay)
 }
 
 func (n *Node) start() {

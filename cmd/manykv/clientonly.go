@@ -21,7 +21,7 @@ save them as a context:
 // help texts.
 func clientOnly(root *cobra.Command) {
 	root.Long = clientOnlyHelp
-	for _, path := range [][]string{{"up"}, {"server"}, {"recover"}, {"debug", "log"}} {
+	for _, path := range [][]string{{"up"}, {"fault"}, {"server"}, {"recover"}, {"debug", "log"}} {
 		cmd, _, err := root.Find(path)
 		if err != nil {
 			panic(err) // a renamed command

@@ -4,7 +4,13 @@ package main
 var examples = map[string]string{
 	"up": `
 manykv up
-manykv up --dir /tmp/test --nodes 1 --port 7500`,
+manykv up --dir /tmp/test --nodes 1 --port 7500
+manykv up --dir /tmp/test --port auto --http auto --json`,
+	"fault": `
+manykv fault lose-next-answer
+manykv fault fail-shard files readme.txt
+manykv fault stop n2 --dir /tmp/test
+manykv fault heal`,
 	"server": `
 manykv server --config /etc/manykv/manykv.toml
 manykv server --config n1.toml --log-level debug --journal-bytes 1GiB`,

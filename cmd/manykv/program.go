@@ -96,6 +96,7 @@ func (p *program) commands() map[string][]*cobra.Command {
 	return map[string][]*cobra.Command{
 		"cluster": {
 			upCommand(t),
+			faultCommand(),
 			serverCommand(t, &p.service, p.account),
 			certCommand(t.Terminal),
 			contextCommand(t),

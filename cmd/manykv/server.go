@@ -59,7 +59,7 @@ func serverCommand(t *cli, until *service, account string) *cobra.Command {
 		Long:  serverHelp,
 	}
 	flags := server.AddFlags(cmd.Flags())
-	faults := cmd.Flags().Bool(server.FaultsFlag, false, "for 'manykv up --faults' only")
+	faults := cmd.Flags().Bool(server.FaultsFlag, false, "for 'manykv up' only")
 	cmd.Flag(server.FaultsFlag).Hidden = true
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := flags.Load(t.lookupEnv)
@@ -73,7 +73,7 @@ func serverCommand(t *cli, until *service, account string) *cobra.Command {
 			Kube:   func() (*kube.Client, error) { return kube.InPod(t.lookupEnv, account) },
 		}
 		if *faults {
-			if err := s.ReceiveFaults(cmd.Context(), t.In); err != nil {
+			if err := s.ReceiveFaults(cmd.Context(), t.In, t.Out.Writer); err != nil {
 				return err
 			}
 		}

@@ -40,6 +40,11 @@ reserve file of up to 256 MiB, which it frees when the disk is full.
 Settings in the environment, such as MANYKV_LOG_LEVEL=debug, apply to all nodes for this
 run. Those that differ between nodes or have a flag here are ignored with a warning.
 
+Clusters that start together never choose the same ports. For a test, use a new directory
+and '--port auto --http auto --json'. The line of JSON has the path of client.toml in
+"config", and each node's "name", "addr", "url" and "redis" in "nodes". 'manykv fault'
+then causes the faults that you name.
+
 --faults tests how your program handles failures. Once the cluster is ready, it causes one
 fault after another, with 1 to 3 s between them, and prints each. The kinds take turns:
 
@@ -51,8 +56,8 @@ fault after another, with 1 to 3 s between them, and prints each. The kinds take
   lost-request  writes are not applied, and their outcome is unknown
   shard         a shard is unavailable, so batches are applied in part
   full-disks    writes are refused for lack of space
-  disconnect    one write on each node is applied, and then its Redis client loses the
-                connection; other clients get an unknown outcome
+  disconnect    one write is applied, and then its Redis client loses the connection;
+                other clients get an unknown outcome
 
 The last five last 1 to 2 s, and calls fail at once instead of at their deadline. The same
 seed, kinds and cluster size give the same schedule. No fault loses an acknowledged write.`
@@ -61,10 +66,6 @@ func upCommand(t *cli) *cobra.Command {
 	var dir string
 	var o local.Options
 	var faults faultFlags
-	port, err := strconv.Atoi(cluster.DefaultPort)
-	if err != nil {
-		panic(err) // a constant
-	}
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run a cluster on this machine",
@@ -88,15 +89,34 @@ func upCommand(t *cli) *cobra.Command {
 	f.StringVar(&dir, "dir", local.DefaultDir, "directory of the cluster; created if it does not exist")
 	f.IntVar(&o.Nodes, "nodes", 3, "number of nodes of a new cluster")
 	f.IntVar(&o.Shards, "shards", 0, "number of shards of a new cluster; 0 means two for each copyset (a set of nodes that hold the same shards); giving fewer than two for each node turns automatic splits off")
-	f.IntVar(&o.Port, "port", port, "first port to use; the nodes take free ports from there on")
-	f.IntVar(&o.HTTP, "http", 0, "TCP port for the first node's console, HTTP API, metrics and health endpoints; the other nodes use the next ports; 0 means not served")
-	f.IntVar(&o.Redis, "redis", 0, "TCP port for Redis clients on the first node, such as 6379; the other nodes use the next ports; 0 means not served")
+	f.Var(portFlag(&o.Port, cluster.DefaultPort), "port", "first port to use, or auto; the nodes take free ports from there on")
+	f.Var(portFlag(&o.HTTP, "0"), "http", "TCP port for the first node's console, HTTP API, metrics and health endpoints; the other nodes use the next ports; auto chooses free ones; 0 means not served")
+	f.Var(portFlag(&o.Redis, "0"), "redis", "TCP port for Redis clients on the first node, such as 6379; the other nodes use the next ports; auto chooses free ones; 0 means not served")
 	f.Var(&config.Flag{Setting: "memory", To: &o.Memory}, "memory", "memory of all nodes together, such as 6GiB; 0 means the container's limit, or else a quarter of the machine")
 	f.StringVar(&o.RedisMulti, "redis-multi", "", "what a spread Redis database does with keys in several slots: atomic (default) refuses what cannot be atomic; batch runs it as a batch")
+	f.BoolVar(&o.JSON, "json", false, "once the cluster is ready, print only its addresses, as one line of JSON")
 	f.BoolVar(&faults.on, "faults", false, "cause faults on a schedule, to test your program")
 	f.StringSliceVar(&faults.Kinds, "fault-kinds", nil, "the `kinds` of faults, such as kill,lost-answer; default: all")
 	f.Uint64Var(&faults.Seed, "fault-seed", 0, "the `number` that determines the schedule of faults; default: random")
 	return cmd
+}
+
+// portFlag returns a flag for a port or "auto", and sets its variable to the default.
+func portFlag(port *int, usual string) *parsed {
+	set := parseTo(port, func(text string) (int, error) {
+		if text == "auto" {
+			return local.AnyPort, nil
+		}
+		n, err := strconv.ParseInt(text, 0, 32)
+		if err != nil {
+			return 0, errors.New("want a whole number, or auto")
+		}
+		return int(n), nil
+	})
+	if err := set(usual); err != nil {
+		panic(err) // a constant
+	}
+	return &parsed{kind: "port", usual: usual, set: set}
 }
 
 // faultFlags are --faults and its options.
@@ -122,15 +142,19 @@ func (f *faultFlags) options(given func(flag string) bool) (*local.Faults, error
 // checkUp returns an error about the first invalid option.
 func checkUp(o *local.Options) error {
 	firstPort := func(flag string, port int) error {
-		if last := address.LastPort - o.Nodes + 1; port < 0 || port > last {
+		if last := address.LastPort - o.Nodes + 1; port != local.AnyPort && (port < 0 || port > last) {
 			return fmt.Errorf("--%s %d with %s, want 1 to %d, or 0 for none", flag, port, terminal.Count(o.Nodes, "node", "nodes"), last)
 		}
 		return nil
 	}
+	var portErr error
+	if o.Port != local.AnyPort {
+		portErr = inRange("port", o.Port, 1, address.LastPort)
+	}
 	return cmp.Or(
 		inRange("nodes", o.Nodes, 1, local.MaxNodes),
 		inRange("shards", o.Shards, 0, sharding.MaxLanes),
-		inRange("port", o.Port, 1, address.LastPort),
+		portErr,
 		firstPort("http", o.HTTP),
 		firstPort("redis", o.Redis),
 		server.CheckRedisMulti(o.RedisMulti),

@@ -1,10 +1,10 @@
-// Package fault injects faults into real nodes, without root, for package kvtest and for
-// `manykv up --faults`. Callers get only outcomes that production can also give them.
+// Package fault injects faults into real nodes, without root, for package kvtest and for the clusters of
+// `manykv up`. Callers get only outcomes that production can also give them.
 //
 // This package is not meant for users: only what the public packages expose of it stays compatible.
 //
-// A State lists the faults in force, and an Injector applies it to the nodes of one process. kvtest
-// sets the state directly. `up` writes it to the standard input of its child processes (Receive).
+// A Control puts faults in force, and an Injector applies them to the nodes of one process. kvtest has all its nodes in
+// that process. Each node of `up` is a Child with its own Injector, which gets the faults through its standard input.
 // Nothing here accepts commands from a network. Stopping or pausing a node is up to whoever started it.
 //
 // A node consults its Injector in these places:

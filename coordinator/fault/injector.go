@@ -2,13 +2,12 @@ package fault
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"io"
 	"net"
 	"slices"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/manykv/manykv/internal/netfault"
 	"github.com/manykv/manykv/internal/testhook/simhost"
@@ -23,9 +22,6 @@ type State struct {
 	FailedShards []sharding.Shard         // these serve only stale reads
 	Lose         Message                  // all writes lose this message; 0: none do
 	DisksFull    bool
-	// BreakNext makes the next write lose its answer, and its Redis client the connection. It works only through
-	// Receive. If all writes did so, a client that retries would end with an error, and not hide the doubled write.
-	BreakNext bool
 }
 
 func (s *State) condition(p path) netfault.Condition {
@@ -38,9 +34,6 @@ func (s *State) condition(p path) netfault.Condition {
 	}
 }
 
-// Send writes the state for Receive.
-func (s *State) Send(w io.Writer) error { return json.NewEncoder(w).Encode(s) }
-
 // path has the addresses of a node that dials and of the node that it dials.
 type path struct{ from, to string }
 
@@ -48,20 +41,29 @@ type path struct{ from, to string }
 type Injector struct {
 	host       simhost.Host // immutable
 	repeatable bool         // immutable
+	parent     *pipe        // immutable; nil unless the injector is from NewChild
 
 	mu           sync.Mutex
 	state        State
-	loss         *Loss                   // from LoseNext; may be nil
+	loss         *loss                   // from loseNext; may be nil
+	losses       int                     // how many there have been
+	delayed      *loss                   // in a child: the last loss that keeps its requests; may be nil
 	turnedAway   map[sharding.Shard]bool // failed shards that have turned a request away
 	refusedWrite bool                    // full disks have refused a write
 	links        map[path]*netfault.Link
 	leaders      map[string]Leader // by the node's address
+	children     map[string]*Child // by the node's address
+
+	// Links cost processor time, so a child dials directly until the first fault of the network.
+	direct      bool
+	directConns []weak.Pointer[net.TCPConn]
 }
 
 // NewInjector returns an injector without faults.
 func NewInjector() *Injector {
 	return &Injector{
 		turnedAway: make(map[sharding.Shard]bool), links: make(map[path]*netfault.Link), leaders: make(map[string]Leader),
+		children: make(map[string]*Child),
 	}
 }
 
@@ -108,45 +110,56 @@ func (in *Injector) Change(edit func(*State)) {
 	for p, l := range in.links {
 		l.Set(in.state.condition(p))
 	}
+
+	if len(in.state.Isolated)+len(in.state.Delays) == 0 {
+		return
+	}
+	for _, pointer := range in.directConns {
+		if conn := pointer.Value(); conn != nil {
+			_ = conn.Close() // its node dials again, over a link
+		}
+	}
+	in.direct, in.directConns = false, nil
 }
 
-// Heal ends all faults, including that of LoseNext.
-func (in *Injector) Heal() {
-	in.replace(State{})
+// current returns the faults in force. The loss may be nil. Edits only append to the state's slices, so these stay valid.
+func (in *Injector) current() (State, *loss) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.state, in.loss
 }
 
-// replace ends all faults, and puts others in force.
-func (in *Injector) replace(next State) {
+// heal ends all faults.
+func (in *Injector) heal() {
 	in.Change(func(s *State) {
-		*s = next
+		*s = State{}
 		in.loss = nil
 		in.refusedWrite = false
 		clear(in.turnedAway)
 	})
-	if next.BreakNext {
-		in.LoseNext(&Loss{Message: Answer, Attempts: 1, Breaks: true})
-	}
-}
-
-// Receive applies each state that is sent to r. When r ends, so do the faults.
-func (in *Injector) Receive(r io.Reader) error {
-	defer in.Heal()
-	for states := json.NewDecoder(r); ; {
-		var next State
-		err := states.Decode(&next)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		in.replace(next)
-	}
 }
 
 // Dial opens a TCP connection from one node to another.
 func (in *Injector) Dial(ctx context.Context, from, to string) (net.Conn, error) {
-	return in.link(path{from, to}).Dial(ctx, to)
+	in.mu.Lock()
+	direct := in.direct
+	in.mu.Unlock()
+	if !direct {
+		return in.link(path{from, to}).Dial(ctx, to)
+	}
+
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", to)
+	if err != nil {
+		return nil, err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !in.direct {
+		return nil, errors.Join(errors.New("a fault of the network has begun"), conn.Close())
+	}
+	in.directConns = slices.DeleteFunc(in.directConns, func(p weak.Pointer[net.TCPConn]) bool { return p.Value() == nil })
+	in.directConns = append(in.directConns, weak.Make(conn.(*net.TCPConn)))
+	return conn, nil
 }
 
 func (in *Injector) link(p path) *netfault.Link {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -29,26 +30,28 @@ const (
 )
 
 // callID identifies a write in all its shards, and in all its copies.
-type callID struct{ client, seq uint64 }
+type callID struct{ Client, Seq uint64 }
 
-// Loss is the loss of a message of the next attempts to write. An attempt is a new write or a retry,
+// loss is the loss of a message of the next attempts to write. An attempt is a new write or a retry,
 // and loses the message once in each shard.
-type Loss struct {
+type loss struct {
 	Message  Message
 	Attempts int      // how many attempts in a row lose the message
 	Keys     []string // only shards that get one of these keys are hit; none: all shards are
 	Breaks   bool     // a Redis client also loses its connection
 	Switches bool     // the replacement or rename of a bucket counts as a write
+	Keeps    bool     // lost requests are kept, to be delivered later
+	Number   int      // identifies the loss among processes
 
 	// Injector.mu guards these.
 	fired    int                   // the attempts that have been hit
 	broke    bool                  // a Redis client has lost its connection
 	calls    map[callID]*hitCounts // the calls that have been hit
-	requests []LostRequest
+	requests []lostRequest
 }
 
-// LostRequest is a copy of a request that has not reached its shard.
-type LostRequest struct {
+// lostRequest is a copy of a request that has not reached its shard.
+type lostRequest struct {
 	wire.Part
 	ctx context.Context // has the request's values, such as its stamp
 }
@@ -59,17 +62,19 @@ type hitCounts struct {
 	shards   map[sharding.Shard]int // the count of each shard
 }
 
-// LoseNext puts a loss in force, in place of an earlier one.
-func (in *Injector) LoseNext(l *Loss) {
+// loseNext puts a loss in force, in place of an earlier one.
+func (in *Injector) loseNext(l *loss) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.losses++
+	l.Number = in.losses
 	l.Keys = slices.Clone(l.Keys)
 	l.calls = make(map[callID]*hitCounts)
 	in.loss = l
 }
 
-// Fired returns how many attempts a loss has hit. One that is to break a connection counts only if it has.
-func (in *Injector) Fired(l *Loss) int {
+// fired returns how many attempts a loss has hit. One that is to break a connection counts only if it has.
+func (in *Injector) fired(l *loss) int {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if l.Breaks && !l.broke {
@@ -78,15 +83,38 @@ func (in *Injector) Fired(l *Loss) int {
 	return l.fired
 }
 
-// LostRequests returns the requests that a loss has kept from their shards.
-func (in *Injector) LostRequests(l *Loss) []LostRequest {
+// hitShards returns the shards in which a loss has hit a call.
+func (in *Injector) hitShards(l *loss) (shards []sharding.Shard) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return slices.Clone(l.requests)
+	for _, h := range l.calls {
+		shards = slices.AppendSeq(shards, maps.Keys(h.shards))
+	}
+	slices.Sort(shards)
+	return slices.Compact(shards)
 }
 
-// Deliver proposes a lost request. It fails unless the node leads the shard, and can safely be repeated.
-func Deliver(ctx context.Context, to Leader, request LostRequest) error {
+var errOtherProcess = errors.New("another process has the request")
+
+// deliver proposes the requests that a loss has kept from a shard. It fails unless the node leads the shard, and can
+// safely be repeated.
+func (in *Injector) deliver(ctx context.Context, to Leader, l *loss, s sharding.Shard) error {
+	in.mu.Lock()
+	requests := slices.DeleteFunc(slices.Clone(l.requests), func(r lostRequest) bool { return r.Shard != s })
+	in.mu.Unlock()
+	if len(requests) == 0 {
+		return errOtherProcess
+	}
+
+	for _, request := range requests {
+		if err := request.propose(ctx, to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (request lostRequest) propose(ctx context.Context, to Leader) error {
 	stamped, cancel := context.WithCancel(request.ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
@@ -111,19 +139,26 @@ func (in *Injector) BreaksConnection(err error) bool {
 	if !strings.Contains(err.Error(), brokenConnection) {
 		return false
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.loss != nil {
-		in.loss.broke = true
-	}
+	in.meet(encounter{Kind: brokeConnection})
 	return true
 }
 
 // hits reports whether a call loses its message in a shard. Only a final answer counts against Attempts.
-func (l *Loss) hits(ctx context.Context, call callID, s sharding.Shard, commands [][]byte, final bool) bool {
+func (in *Injector) hits(ctx context.Context, l *loss, s sharding.Shard, commands [][]byte, final bool) bool {
 	if len(l.Keys) > 0 && !slices.ContainsFunc(commands, l.hasKey) {
 		return false
 	}
+	hit := in.meet(encounter{Kind: mayLoseWrite, Loss: l.Number, Call: callOf(commands[0]), Shard: s, Final: final})
+	if hit && final && l.Keeps {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		l.keep(ctx, s, commands)
+	}
+	return hit
+}
+
+// count is hits for a call that has one of the keys.
+func (l *loss) count(call callID, s sharding.Shard, final bool) bool {
 	h := l.calls[call]
 	if h == nil {
 		h = &hitCounts{shards: make(map[sharding.Shard]int)}
@@ -141,22 +176,19 @@ func (l *Loss) hits(ctx context.Context, call callID, s sharding.Shard, commands
 	}
 	h.shards[s]++
 	l.calls[call] = h
-	if l.Message == Request {
-		l.keep(ctx, s, commands)
-	}
 	return true
 }
 
 // keep copies a lost request, whose buffer the node may reuse.
-func (l *Loss) keep(ctx context.Context, s sharding.Shard, commands [][]byte) {
-	request := LostRequest{wire.Part{Shard: s}, context.WithoutCancel(ctx)}
+func (l *loss) keep(ctx context.Context, s sharding.Shard, commands [][]byte) {
+	request := lostRequest{wire.Part{Shard: s}, context.WithoutCancel(ctx)}
 	for _, c := range commands {
 		request.Commands = append(request.Commands, bytes.Clone(c))
 	}
 	l.requests = append(l.requests, request)
 }
 
-func (l *Loss) hasKey(command []byte) bool {
+func (l *loss) hasKey(command []byte) bool {
 	w, _ := codec.DecodeWrite(command) // the node has checked it
 	for {
 		key, _, ok := w.Next()
@@ -166,7 +198,7 @@ func (l *Loss) hasKey(command []byte) bool {
 	}
 }
 
-func (l *Loss) detail() string {
+func (l *loss) detail() string {
 	if l.Breaks {
 		return brokenConnection
 	}

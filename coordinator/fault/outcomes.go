@@ -16,37 +16,19 @@ import (
 
 // ShardFailed reports whether a node must turn away a part of a request, as if its shard had no leader.
 func (in *Injector) ShardFailed(q *wire.Request, s sharding.Shard) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	failed := q.Level != kv.Stale && q.Bucket != kv.ReceiptsBucket && slices.Contains(in.state.FailedShards, s)
+	state, _ := in.current()
+	failed := q.Level != kv.Stale && q.Bucket != kv.ReceiptsBucket && slices.Contains(state.FailedShards, s)
 	if failed {
-		in.turnedAway[s] = true
+		in.meet(encounter{Kind: turnedAway, Shard: s})
 	}
 	return failed
 }
 
 // NoteRefusal is called with the reason why a node has refused a write. The injector may be nil.
 func (in *Injector) NoteRefusal(err error) {
-	if in == nil {
-		return
+	if in != nil && errors.Is(err, kv.ErrNoSpace) && in.DisksFull() {
+		in.meet(encounter{Kind: refusedWrite})
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.refusedWrite = in.refusedWrite || in.state.DisksFull && errors.Is(err, kv.ErrNoSpace)
-}
-
-// ShardFailureFired reports whether a failed shard has turned a request away since the last Heal.
-func (in *Injector) ShardFailureFired(s sharding.Shard) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.turnedAway[s]
-}
-
-// FullDisksFired reports whether a write has been refused for full disks since the last Heal.
-func (in *Injector) FullDisksFired() bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.refusedWrite
 }
 
 // Wait waits for the results of proposed commands.
@@ -93,35 +75,27 @@ func (in *Injector) Switch(run func() error) error {
 
 // anyShardFailed is ShardFailed for a request that needs all shards.
 func (in *Injector) anyShardFailed() bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	for _, s := range in.state.FailedShards {
-		in.turnedAway[s] = true
+	state, _ := in.current()
+	for _, s := range state.FailedShards {
+		in.meet(encounter{Kind: turnedAway, Shard: s})
 	}
-	return len(in.state.FailedShards) > 0
+	return len(state.FailedShards) > 0
 }
 
 func (in *Injector) loseSwitch(m Message) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	l := in.loss
-	if l == nil || !l.Switches || l.Message != m || l.fired == l.Attempts {
-		return false
-	}
-	l.fired++
-	return true
+	_, l := in.current()
+	return l != nil && l.Switches && l.Message == m && in.meet(encounter{Kind: mayLoseSwitch, Loss: l.Number})
 }
 
 // lose hides the results of the calls that lose a message, and reports whether there are any.
 func (in *Injector) lose(ctx context.Context, m Message, p *wire.Part, results []wire.Result) (lost bool) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	all, next := in.state.Lose == m, in.loss != nil && in.loss.Message == m
+	state, l := in.current()
+	all, next := state.Lose == m, l != nil && l.Message == m
 	if !all && !next {
 		return false
 	}
 	for commands := p.Commands; len(results) > 0; {
-		call, n := firstCall(commands)
+		n := firstCall(commands)
 		own := results[:min(n, len(results))]
 		// After an election or a timeout, the caller resends its commands, and the fault waits for that copy.
 		decided := m == Request || len(own) == n && !slices.ContainsFunc(own, isUndecided)
@@ -131,8 +105,8 @@ func (in *Injector) lose(ctx context.Context, m Message, p *wire.Part, results [
 		case all:
 			hide(own, final, noAnswer)
 			lost = true
-		case in.loss.hits(ctx, call, p.Shard, commands[:n], final):
-			hide(own, final, in.loss.detail())
+		case in.hits(ctx, l, p.Shard, commands[:n], final):
+			hide(own, final, l.detail())
 			lost = true
 		}
 		commands, results = commands[n:], results[len(own):]
@@ -140,13 +114,13 @@ func (in *Injector) lose(ctx context.Context, m Message, p *wire.Part, results [
 	return lost
 }
 
-// firstCall returns the call of the first command, and how many commands in a row belong to it.
-func firstCall(commands [][]byte) (call callID, n int) {
-	call = callOf(commands[0])
+// firstCall returns how many commands in a row belong to the call of the first.
+func firstCall(commands [][]byte) (n int) {
+	call := callOf(commands[0])
 	for n < len(commands) && callOf(commands[n]) == call {
 		n++
 	}
-	return call, n
+	return n
 }
 
 func withdraws(commands [][]byte) bool {

@@ -13,7 +13,7 @@ import (
 // Real clusters produce these copies only by chance. Package kvtest has the other tests.
 func TestALostAnswerWaitsForTheCopyThatCounts(t *testing.T) {
 	in := NewInjector()
-	in.LoseNext(&Loss{Message: Answer, Attempts: 1})
+	in.loseNext(&loss{Message: Answer, Attempts: 1})
 	command := codec.AppendDelete(nil, codec.Origin{Client: 1, Seq: 1}, 1, []string{"k"})
 	part := &wire.Part{Shard: 1, Commands: [][]byte{command, command}}
 	applied, deposed := wire.Result{Outcome: kv.OutcomeApplied}, wire.Result{Code: kv.CodeUnknown}

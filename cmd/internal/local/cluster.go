@@ -1,6 +1,7 @@
 package local
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/coordinator/fault"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/host/filelock"
 )
@@ -20,11 +22,19 @@ type Cluster struct {
 	nodes []*node
 	ended chan *node // receives each node that exits; buffered for all
 
-	launch launch       // set by Run
-	faults *faultRunner // nil without --faults
+	json bool // Options.JSON
 
-	plan *plan
-	lock *os.File
+	launch   launch // set by Run
+	injector *fault.Injector
+	control  *fault.Control
+	faults   *faultRunner                // nil without --faults
+	faulty   bool                        // set once there may have been a fault
+	requests chan *faultRequest          // from `manykv fault`
+	deliver  func(context.Context) error // lets the last delayed request arrive; may be nil
+
+	plan  *plan
+	ports reservations
+	lock  *os.File
 }
 
 // Open creates a cluster in a directory, or opens the existing one. given reports whether the user
@@ -34,12 +44,13 @@ func Open(dir string, o *Options, given func(option string) bool) (c *Cluster, e
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	c = &Cluster{dir: dir, port: o.Port}
+	c = &Cluster{dir: dir, port: o.Port, json: o.JSON, injector: fault.NewInjector(), requests: make(chan *faultRequest)}
+	c.control = fault.NewControl(c.injector)
 	if c.lock, err = lockDir(dir); err != nil {
 		return nil, err
 	}
 	if err := c.prepare(o, given); err != nil {
-		return nil, errors.Join(err, c.lock.Close())
+		return nil, errors.Join(err, c.Close())
 	}
 	c.ended = make(chan *node, c.plan.Nodes)
 	return c, nil
@@ -61,7 +72,7 @@ func (c *Cluster) prepare(o *Options, given func(option string) bool) (err error
 	}
 	if c.plan == nil {
 		c.fresh = true
-		if c.plan, err = makePlan(c.dir, o); err != nil {
+		if c.plan, err = makePlan(c.dir, o, &c.ports); err != nil {
 			return fmt.Errorf("create a cluster in %s: %w", c.dir, err)
 		}
 		return nil
@@ -69,14 +80,14 @@ func (c *Cluster) prepare(o *Options, given func(option string) bool) (err error
 	if err := c.plan.checkSame(c.dir, o, given); err != nil {
 		return err
 	}
-	if err := c.plan.move(c.dir, o, given); err != nil {
+	if err := c.plan.move(c.dir, o, given, &c.ports); err != nil {
 		return err
 	}
 	return c.checkPorts()
 }
 
-// Close releases the directory's lock.
-func (c *Cluster) Close() error { return c.lock.Close() }
+// Close releases the ports and the directory's lock.
+func (c *Cluster) Close() error { return errors.Join(c.ports.release(), c.lock.Close()) }
 
 // lockDir locks dir until the file is closed.
 func lockDir(dir string) (*os.File, error) {

@@ -14,8 +14,12 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pelletier/go-toml/v2"
+
 	"github.com/manykv/manykv/cmd/internal/server"
+	"github.com/manykv/manykv/coordinator/fault"
 	"github.com/manykv/manykv/internal/host/filelock"
+	"github.com/manykv/manykv/internal/textfile"
 )
 
 const (
@@ -34,7 +38,8 @@ type node struct {
 	pidFile string
 
 	cmd      *exec.Cmd
-	faults   io.Writer     // the process's standard input; nil without --faults
+	faults   *fault.Child  // nil if the node's settings rule faults out
+	paused   bool          // set if a fault has frozen the process
 	killed   bool          // set if a fault has killed the process
 	logStart int64         // offset in log at which this process's output begins
 	exited   chan struct{} // closed once the process is gone
@@ -52,9 +57,10 @@ func newNode(dir string, pl *plan, i int) *node {
 
 // launch says how nodes are started.
 type launch struct {
-	binary  string
-	environ []string
-	faults  bool // the nodes read faults from their standard input
+	binary    string
+	environ   []string
+	faults    *fault.Injector
+	scheduled bool // with --faults, which all nodes must accept
 }
 
 // start starts the node, and sends it on ended when its process exits. On Linux the node dies with
@@ -74,13 +80,12 @@ func (n *node) start(l launch, ended chan<- *node) error {
 	n.cmd.Stdout, n.cmd.Stderr = log, log
 	n.cmd.Env = append([]string{}, l.environ...) // nil would pass on the withheld variables
 	n.cmd.SysProcAttr = childAttr()
-	if l.faults {
-		n.cmd.Args = append(n.cmd.Args, "--"+server.FaultsFlag)
-		if n.faults, err = n.cmd.StdinPipe(); err != nil {
-			return err
-		}
+	if l.scheduled || n.allowsFaults(l.environ) {
+		err = n.startWithFaults(l.faults)
+	} else {
+		err = n.cmd.Start()
 	}
-	if err := n.cmd.Start(); err != nil {
+	if err != nil {
 		return fmt.Errorf("start node %s: %w", n.name, err)
 	}
 	go func() {
@@ -88,6 +93,32 @@ func (n *node) start(l launch, ended chan<- *node) error {
 		close(n.exited)
 		ended <- n
 	}()
+	return nil
+}
+
+// allowsFaults reports whether faults leave the node's settings as they are. They need TCP, at the planned address.
+func (n *node) allowsFaults(environ []string) bool {
+	var has struct{ Listen, Carrier string }
+	text, err := textfile.Read(n.config)
+	if err != nil || toml.Unmarshal(text, &has) != nil {
+		return false // the node reports what is wrong with its file
+	}
+	return has.Listen == n.addr && has.Carrier != "quic" && !slices.Contains(environ, "MANYKV_CARRIER=quic")
+}
+
+// startWithFaults starts the process, whose standard input and output then carry the faults.
+func (n *node) startWithFaults(faults *fault.Injector) error {
+	n.cmd.Args = append(n.cmd.Args, "--"+server.FaultsFlag)
+	n.cmd.Stdout = nil
+	from, fromErr := n.cmd.StdoutPipe()
+	to, toErr := n.cmd.StdinPipe()
+	if err := errors.Join(fromErr, toErr); err != nil {
+		return err
+	}
+	if err := n.cmd.Start(); err != nil {
+		return err
+	}
+	n.faults = faults.Adopt(n.addr, from, to)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -30,6 +31,8 @@ const (
 	ClientFile = "client.toml"
 	// MaxNodes is more than is useful on a single machine.
 	MaxNodes = 16
+	// AnyPort, as a port of Options, lets the cluster choose free ones.
+	AnyPort = math.MinInt
 
 	certsDir   = "certs"
 	loopback   = "127.0.0.1" // not reachable from other machines
@@ -49,6 +52,8 @@ type Options struct {
 	Memory int64
 	// Faults applies only to this run; nil: none.
 	Faults *Faults
+	// JSON makes Run print the addresses for a program.
+	JSON bool
 }
 
 // plan has the options with which a cluster was created, for later starts.
@@ -121,7 +126,7 @@ func checkMemory(total int64, nodes int) error {
 
 // makePlan creates the certificates and configurations of a new cluster. It writes the plan last:
 // after a crash before that, the next start repeats everything.
-func makePlan(dir string, o *Options) (*plan, error) {
+func makePlan(dir string, o *Options, ports *reservations) (*plan, error) {
 	data := filepath.Join(dir, nodeName(0))
 	if _, err := os.Stat(data); err == nil { // the data directory is created after the plan
 		return nil, fmt.Errorf("%s exists, but no %s: start its node with 'manykv server --config %s.toml'", data, PlanFile, data)
@@ -129,11 +134,10 @@ func makePlan(dir string, o *Options) (*plan, error) {
 	if err := checkMemory(o.Memory, o.Nodes); err != nil {
 		return nil, err
 	}
-	ports, err := freePorts(o.Port, o.Nodes)
-	if err != nil {
+	pl := &plan{Nodes: o.Nodes, Shards: o.Shards, HTTP: o.HTTP, Redis: o.Redis, RedisMulti: o.RedisMulti, Memory: o.Memory}
+	if err := ports.choose(pl, o.Port); err != nil {
 		return nil, err
 	}
-	pl := &plan{Nodes: o.Nodes, Shards: o.Shards, Ports: ports, HTTP: o.HTTP, Redis: o.Redis, RedisMulti: o.RedisMulti, Memory: o.Memory}
 	if err := pl.makeCerts(dir); err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func TestOtherClustersAreLeftAlone(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, dir, "n1/identity.json", "{}")
 	writeFile(t, dir, "certs/ca.key", "secret")
-	if _, err := makePlan(dir, &Options{Nodes: 1, Port: takePort(t)}); err == nil || !strings.Contains(err.Error(), "manykv server") {
+	if _, err := makePlan(dir, &Options{Nodes: 1, Port: takePort(t)}, reserve(t)); err == nil || !strings.Contains(err.Error(), "manykv server") {
 		t.Errorf("got %v, want how to start the node", err)
 	}
 	if key, err := os.ReadFile(filepath.Join(dir, "certs", "ca.key")); err != nil || string(key) != "secret" {
@@ -65,7 +65,7 @@ func TestAPlanIsMadeOnceAndFoundAgain(t *testing.T) {
 		t.Fatalf("got %+v, %v in an empty directory, want nothing", pl, err)
 	}
 	o := &Options{Nodes: 2, Shards: 5, Port: takePort(t)}
-	made, err := makePlan(dir, o)
+	made, err := makePlan(dir, o, reserve(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,14 +91,14 @@ func TestAPlanIsMadeOnceAndFoundAgain(t *testing.T) {
 func TestAnUnfinishedPlanIsMadeAgain(t *testing.T) {
 	dir := t.TempDir()
 	o := &Options{Nodes: 1, Port: takePort(t)}
-	if _, err := makePlan(dir, o); err != nil {
+	if _, err := makePlan(dir, o, reserve(t)); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(filepath.Join(dir, PlanFile)); err != nil {
 		t.Fatal(err)
 	}
 	writeFile(t, dir, filepath.Join(certsDir+".new", "ca.key"), "half")
-	if _, err := makePlan(dir, o); err != nil {
+	if _, err := makePlan(dir, o, reserve(t)); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, certsDir+".new")); !errors.Is(err, fs.ErrNotExist) {
@@ -194,7 +194,7 @@ func TestAClusterMovesToOtherPorts(t *testing.T) {
 }
 
 func TestPortsRunOut(t *testing.T) {
-	if ports, err := freePorts(address.LastPort, 2); err == nil || !strings.Contains(err.Error(), "want 2") {
+	if ports, err := reserve(t).from(address.LastPort, 2); err == nil || !strings.Contains(err.Error(), "want 2") {
 		t.Errorf("got %v, %v, want an error", ports, err)
 	}
 }

@@ -13,24 +13,9 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"github.com/manykv/manykv/cmd/internal/address"
 	"github.com/manykv/manykv/internal/exitcode"
 	"github.com/manykv/manykv/internal/textfile"
 )
-
-// freePorts returns n ports from base upwards that are free for both UDP and TCP.
-func freePorts(base, n int) ([]int, error) {
-	var ports []int
-	for port := base; port <= address.LastPort && len(ports) < n; port++ {
-		if isFree(port) {
-			ports = append(ports, port)
-		}
-	}
-	if len(ports) < n {
-		return nil, fmt.Errorf("%d of the ports %d to %d are free, want %d", len(ports), base, address.LastPort, n)
-	}
-	return ports, nil
-}
 
 func isFree(port int) bool {
 	addr := net.JoinHostPort(loopback, strconv.Itoa(port))
@@ -48,7 +33,7 @@ func isFree(port int) bool {
 // move changes the ports, redis_multi and memory of an existing cluster, if the user set them, in the
 // files of the nodes, the client and the plan. All other lines, which users may have edited, are
 // preserved.
-func (pl *plan) move(dir string, o *Options, given func(option string) bool) error {
+func (pl *plan) move(dir string, o *Options, given func(option string) bool, ports *reservations) error {
 	moved := *pl
 	if given("http") {
 		moved.HTTP = o.HTTP
@@ -66,11 +51,10 @@ func (pl *plan) move(dir string, o *Options, given func(option string) bool) err
 		moved.Memory = o.Memory
 	}
 	if given("port") && o.Port != pl.Ports[0] {
-		ports, err := freePorts(o.Port, pl.Nodes)
-		if err != nil {
-			return err
-		}
-		moved.Ports = ports
+		moved.Ports = nil
+	}
+	if err := ports.choose(&moved, o.Port); err != nil {
+		return err
 	}
 	for i := range pl.Nodes {
 		if err := moveAPI(filepath.Join(dir, nodeName(i)+".toml"), nextPort(pl.HTTP, i), nextPort(moved.HTTP, i)); err != nil {

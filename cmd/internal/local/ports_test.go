@@ -67,7 +67,7 @@ func TestTheAPIFollowsTheHTTPFlag(t *testing.T) {
 		writeFile(t, dir, "n1.toml", c.settings)
 		writeFile(t, dir, ClientFile, "addrs = []")
 		pl := &plan{Nodes: 1, Ports: []int{7400}, HTTP: 9400}
-		testkit.Must(t, pl.move(dir, &Options{HTTP: c.flag}, func(option string) bool { return option == "http" }))
+		testkit.Must(t, pl.move(dir, &Options{HTTP: c.flag}, func(option string) bool { return option == "http" }, reserve(t)))
 		text, err := os.ReadFile(filepath.Join(dir, "n1.toml"))
 		testkit.Must(t, err)
 		var got server.Config

@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -36,7 +37,7 @@ const (
 // Run starts the nodes, prints how to use the cluster once it is ready, and stops the nodes when
 // ctx ends.
 func (c *Cluster) Run(ctx context.Context, t *terminal.Terminal) error {
-	if c.fresh && c.plan.Ports[0] != c.port {
+	if c.fresh && c.port != AnyPort && c.plan.Ports[0] != c.port {
 		t.Err.Printf("port %d is in use: the nodes use other ports, starting at %d\n", c.port, c.plan.Ports[0])
 	}
 	binary, err := os.Executable()
@@ -51,7 +52,7 @@ func (c *Cluster) Run(ctx context.Context, t *terminal.Terminal) error {
 	for _, note := range notes {
 		t.Err.Printf("%s\n", note)
 	}
-	c.launch = launch{binary: binary, environ: environ, faults: c.faults != nil}
+	c.launch = launch{binary: binary, environ: environ, faults: c.injector, scheduled: c.faults != nil}
 	if err := c.start(); err != nil {
 		_, stopErr := stop(c.nodes, server.StopTimeout)
 		return errors.Join(err, stopErr)
@@ -60,11 +61,20 @@ func (c *Cluster) Run(ctx context.Context, t *terminal.Terminal) error {
 	ready := make(chan *status.View, 1)
 	var waits sync.WaitGroup
 	waits.Go(func() { c.awaitReady(waiting, t, c.poll, ready) })
+	l, listenErr := c.listenForFaults() // before the cluster is announced
+	waits.Go(func() {
+		if listenErr == nil {
+			listenErr = c.serveFaults(waiting, l)
+		}
+		if listenErr != nil { // some file systems have no sockets
+			t.Err.Printf("'manykv fault' cannot reach this cluster: %v\n", listenErr)
+		}
+	})
 	err = c.attend(ctx, t, ready)
 	cancel()
 	waits.Wait()
-	if c.faults != nil {
-		err = errors.Join(err, c.faults.lift()) // a paused node could not stop
+	if c.faulty {
+		err = errors.Join(err, c.endFaults(ctx, false)) // a paused node could not stop
 	}
 	return errors.Join(err, c.stop(t))
 }
@@ -165,6 +175,10 @@ func (c *Cluster) strangers(v *status.View) []sharding.NodeID {
 
 // announce prints the table of nodes and how to use the cluster.
 func (c *Cluster) announce(v *status.View, t *terminal.Terminal) {
+	if c.json {
+		_ = json.NewEncoder(t.Out).Encode(c.addresses()) // the output keeps its error
+		return
+	}
 	leads := make(map[sharding.NodeID]string)
 	for _, n := range v.Nodes {
 		if n.State != status.Unreachable {
@@ -205,13 +219,43 @@ The cluster is ready. Press Ctrl-C to stop it. From another shell in this direct
 	}
 }
 
+// addresses is what --json prints.
+type addresses struct {
+	Config string          `json:"config"`
+	Nodes  []nodeAddresses `json:"nodes"`
+}
+
+type nodeAddresses struct {
+	Name  string `json:"name"`
+	Addr  string `json:"addr"`
+	URL   string `json:"url,omitempty"`
+	Redis string `json:"redis,omitempty"`
+}
+
+func (c *Cluster) addresses() addresses {
+	all := addresses{Config: filepath.Join(c.dir, ClientFile)}
+	for i, n := range c.nodes {
+		one := nodeAddresses{Name: n.name, Addr: n.addr, Redis: nextPort(c.plan.Redis, i)}
+		if c.plan.HTTP != 0 {
+			one.URL = "http://" + nextPort(c.plan.HTTP, i)
+		}
+		all.Nodes = append(all.Nodes, one)
+	}
+	return all
+}
+
 // attend announces the cluster when it is ready, injects faults, reports nodes that exit and renews certificates,
 // until ctx ends or no node is running. It fails if a node exits while a new cluster is forming, which needs all nodes.
 // ready is nil if the cluster has been announced.
 func (c *Cluster) attend(ctx context.Context, t *terminal.Terminal, ready <-chan *status.View) error {
 	renew := time.NewTicker(renewEvery)
 	defer renew.Stop()
-	var faultDue <-chan time.Time // when the next fault begins, or the current one ends
+	var faultDue <-chan time.Time     // when the next fault begins, or the current one ends
+	var requests <-chan *faultRequest // nil until the cluster is ready
+	out := t.Out
+	if c.json {
+		out = t.Err
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -221,12 +265,15 @@ func (c *Cluster) attend(ctx context.Context, t *terminal.Terminal, ready <-chan
 			return nil
 		case v := <-ready:
 			c.announce(v, t)
-			ready = nil
+			ready, requests = nil, c.requests
 			if c.faults != nil {
-				faultDue = time.After(c.faults.begin(v, t))
+				c.faulty = true
+				faultDue = time.After(c.faults.begin(v, out))
 			}
+		case q := <-requests:
+			q.done <- c.causeFault(ctx, q.args)
 		case <-faultDue:
-			pause, err := c.faults.step(t)
+			pause, err := c.faults.step(ctx, out)
 			if err != nil {
 				return err
 			}

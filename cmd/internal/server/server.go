@@ -36,7 +36,7 @@ type Server struct {
 	Host    Host                         // from ReadHost
 	// SetGoLimit is debug.SetMemoryLimit, or nil if the node shares its process.
 	SetGoLimit func(bytes int64) int64
-	// faults is nil, unless `manykv up --faults` has started the node: see ReceiveFaults.
+	// faults is nil, unless `manykv up` has started the node: see ReceiveFaults.
 	faults *fault.Injector
 
 	memory memoryChoice                 // set by Run before it opens the node
