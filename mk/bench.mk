@@ -12,6 +12,7 @@
 #: overload      three times the best rate of writes on each port, and small changes beside large ones (4 minutes)
 #: slow          the cost of one slow node, against etcd (10 minutes; root, TUN, FUSE)
 #: false-alarms  checks that full load makes no node count as slow (10 minutes; root, TUN)
+#: clients       the TypeScript and Python clients, against node-redis and redis-py on the Redis port (a minute; node, micromamba)
 #: wasm          wasm serve against a release, and the calls of guests (8 minutes; the tools of make guests)
 
 BENCHMARKS    := compare memory growth mixes redis import steady overload slow false-alarms

@@ -7,7 +7,7 @@ RELEASED  := $(PLATFORMS) darwin-amd64 darwin-arm64 windows-amd64
 VERSION   ?= $(shell tools/scripts/version.sh)
 IMAGE     ?= manykv:latest
 # The time of the commit is that of all files, so that the same commit gives the same bytes. A source archive has it as the time of its files.
-package images: export SOURCE_DATE_EPOCH ?= $(shell $(if $(wildcard .git),git log -1 --format=%ct,date -r go.mod +%s))
+package client-packages images: export SOURCE_DATE_EPOCH ?= $(shell $(if $(wildcard .git),git log -1 --format=%ct,date -r go.mod +%s))
 
 .PHONY: FORCE
 bin/%/manykv: FORCE
@@ -34,7 +34,7 @@ test-image: ## build an image and check what is in it
 	cd tools/image && go test -vet=off -count=1 .
 
 .PHONY: package
-package: $(PLATFORMS:%=bin/%/manykv) ## build bin/packages: a .deb, an .rpm and a tar.gz for amd64 and arm64
+package: $(PLATFORMS:%=bin/%/manykv) client-packages ## build bin/packages: a .deb, an .rpm and a tar.gz for amd64 and arm64, and the clients (node, micromamba)
 	VERSION=$(VERSION) tools/scripts/package.sh bin/packages $(PLATFORMS)
 
 .PHONY: release

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestRedisTutorial runs the programs of docs/tutorial.md that are not in Go, and compares what they print with
-// what it says. cmd/manykv tests the one in Go.
+// TestRedisTutorial runs the tutorials' programs that use a Redis library or plain HTTP, and compares what they print with
+// what the pages say. cmd/manykv and clients/tests test the others.
 func TestRedisTutorial(t *testing.T) {
 	c := &cluster{t: t, dir: t.TempDir(), port: freePorts(t, 3*nodes)}
 	api := c.port + 2*nodes
@@ -44,7 +44,11 @@ func TestRedisTutorial(t *testing.T) {
 
 // tutorial returns the tutorial's blocks of code in a language, with the Redis ports of the cluster.
 func (c *cluster) tutorial(t *testing.T, language string) (blocks []string) {
-	text, err := os.ReadFile("../../docs/tutorial.md")
+	page := "redis-tutorial.md"
+	if language == "java" {
+		page = "tutorial.md"
+	}
+	text, err := os.ReadFile("../../docs/" + page)
 	must(t, err)
 	ports := strings.NewReplacer("6379", strconv.Itoa(c.port), "6380", strconv.Itoa(c.port+1), "6381", strconv.Itoa(c.port+2))
 	for _, block := range regexp.MustCompile("(?s)\n```"+language+"\n(.*?)```").FindAllStringSubmatch(string(text), -1) {

@@ -27,6 +27,7 @@ check_tools() {
 	for tool in git make tar gzip zip dpkg; do command -v "$tool" >/dev/null || packages+=("$tool"); done
 	((${#packages[@]} == 0)) || fail "missing: ${packages[*]}" "On Debian or Ubuntu: apt install ${packages[*]}"
 	command -v go >/dev/null || fail "Go is missing" "Install the newest version of Go from https://go.dev/dl/."
+	command -v npm >/dev/null && command -v micromamba >/dev/null || fail "npm or micromamba is missing" "Install Node.js 26 and micromamba, which package the clients."
 }
 
 check_source() {
@@ -45,6 +46,8 @@ check_source() {
 		fail "the source has the version $(tools/scripts/version.sh)" "Set release in cmd/manykv/version.go to v$VERSION, and commit."
 	[[ $(grep -cFx -e "version: $VERSION" -e "appVersion: $VERSION" deploy/helm/manykv/Chart.yaml) == 2 ]] ||
 		fail "the chart has another version" "Set version and appVersion in deploy/helm/manykv/Chart.yaml to $VERSION, run 'make manifests', and commit."
+	go test -vet=off -run TestTheClientsHaveTheVersion ./tools/style ||
+		fail "a client has another version" "Set it in clients/typescript/package.json, its package-lock.json and clients/python/pyproject.toml, and commit."
 	! git grep -nE 'no (published )?(release|version) yet' -- '*.md' ':!RELEASING.md' ||
 		fail "these pages say that nothing is published" "Say how to get a release instead, and commit."
 }
@@ -64,6 +67,8 @@ downloads() {
 		| Fedora, RHEL, SUSE | the .rpm |
 		| other Linux, macOS | the .tar.gz |
 		| Windows, as a client | the .zip |
+		| Node.js | \`$name.tgz\` with \`npm install\` |
+		| Python | the .whl with \`pip install\` |
 		| containers | $published\`$name-images.tar\` with \`docker load\` |
 		| Kubernetes | \`$name-chart.tgz\` with Helm, or \`$name-kubernetes.yaml\` |
 
