@@ -44,6 +44,7 @@ const (
 	httpTask, importTask, reloadsTask                = "http", "import", "reloads"
 	transactionsTask                                 = "transactions"
 	goRedisTask, plainHTTPTask                       = "go-redis", "plain-http"
+	typeScriptTask, pythonTask                       = "typescript", "python"
 	// registerWorkers is the number of concurrent callers in the task registers.
 	registerWorkers = 16
 	runPace         = 400
@@ -84,15 +85,18 @@ func (c Config) withDefaults() (Config, error) {
 var TaskNames = []string{
 	"registers", "adds", "counters", "sessions", "listing", "large", "expiry", "watching", redisTask, pipelinesTask,
 	"ordered", "reindexing", limitsTask, backupTask, "writer", "retries", httpTask, importTask, "freshness", reloadsTask,
-	transactionsTask, goRedisTask, plainHTTPTask,
+	transactionsTask, goRedisTask, plainHTTPTask, typeScriptTask, pythonTask,
+}
+
+// hasTask reports whether the run has any of some tasks.
+func (c Config) hasTask(names ...string) bool {
+	return slices.ContainsFunc(c.Tasks, func(task string) bool { return slices.Contains(names, task) })
 }
 
 // batchesRedis reports whether the i-th node lets Redis commands span slots, and orders them only within a tag. Every other
 // node does if a task needs that for its spread bucket. The rest keep the defaults.
 func (c Config) batchesRedis(i int) bool {
-	return i%2 == 0 && slices.ContainsFunc(c.Tasks, func(task string) bool {
-		return task == "registers" || task == redisTask || task == pipelinesTask
-	})
+	return i%2 == 0 && c.hasTask("registers", redisTask, pipelinesTask)
 }
 
 // healthFaults returns the chosen kinds of faults that last until the cluster reacts.

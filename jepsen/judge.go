@@ -126,7 +126,7 @@ func (r *run) judge(ctx context.Context, result *report.Run) {
 	result.History = resolved
 	result.Calls = r.tally.String()
 	result.Operations = len(operations)
-	if r.registers != nil || r.tasks[httpTask] != nil {
+	if r.cfg.hasTask("registers", httpTask, typeScriptTask, pythonTask) {
 		v := check.Linearizable(resolved)
 		result.Broken = slices.Concat(v.Broken, v.Undecided)
 		r.check("registers: linearizable", v.Err(), fmt.Sprintf("%d operations on %d keys, checked in %v; %s", v.Operations, v.Keys, v.Took.Round(time.Millisecond), note))

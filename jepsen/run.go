@@ -64,7 +64,7 @@ func Run(ctx context.Context, cfg Config) (_ *report.Run, err error) {
 		cfg.ClusterVersion = codec.OldestVersion // which releases read
 	}
 	cfg.Zones = true
-	cfg.API = slices.Contains(cfg.Tasks, httpTask) || slices.Contains(cfg.Tasks, reloadsTask) || slices.Contains(cfg.Tasks, plainHTTPTask)
+	cfg.API = cfg.hasTask(httpTask, reloadsTask, plainHTTPTask, typeScriptTask, pythonTask)
 	cfg.RedisDatabases, cfg.SmallCaches = workload.RedisDatabases, true
 	cfg.NodeEnv = make(map[int][]string)
 	for i := range cfg.Nodes {

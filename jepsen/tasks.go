@@ -80,6 +80,10 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		start, err := r.cluster.BuildGoRedis(ctx)
 		r.tasks[name] = &workload.GoRedis{Resends: r.resends(), Addrs: slices.Concat(batching, ordering), Start: start}
 		return err
+	case typeScriptTask, pythonTask:
+		command, err := r.cluster.DriverCommand(ctx, name)
+		r.tasks[name] = workload.NewLibrary(access, command, r.apiAddrs(), r.history, r.tally)
+		return err
 	case reloadsTask:
 		const maxGateways = 3 // so that a larger cluster does not multiply the readers
 		r.tasks[name] = &workload.Reloads{Access: access, Gateways: slices.Clone(r.cluster.Nodes[:min(access.Nodes, maxGateways)])}

@@ -20,7 +20,7 @@ test-crash-smoke: ## short form of test-crash: dropping replicas and installing 
 
 .PHONY: jepsen-smoke
 jepsen-smoke: ## short form of jepsen, with fewer kinds of faults (a minute)
-	go run -tags crashpoints ./cmd/jepsen run --time 60s --seed $(or $(filter-out 0,$(SEED)),1) --no-clock --at-once 2 --tasks registers,adds,counters,expiry,redis,transactions,backup \
+	go run -tags crashpoints ./cmd/jepsen run --time 60s --seed $(or $(filter-out 0,$(SEED)),1) --no-clock --at-once 2 --tasks registers,adds,counters,expiry,redis,transactions,backup,typescript,python \
 		--first 'power cut: all nodes' --dir "$$(mktemp -d)/smoke" \
 		--faults 'partition: halves,partition: a leader alone,kill a leader,kill all nodes,pause two leaders,power cut: all nodes,power cut: a node,split a shard'
 

@@ -51,7 +51,7 @@ func (l *Ledger) Acknowledged() int {
 // Write writes batches through a bucket until running ends or ctx ends. With a pace, it
 // starts one at each multiple of it. Every call of Write needs another name. It returns an error
 // if a write fails for another reason than a fault.
-func (l *Ledger) Write(ctx, running context.Context, bucket *client.Bucket, name string, pace time.Duration) error {
+func (l *Ledger) Write(ctx, running context.Context, bucket registers, name string, pace time.Duration) error {
 	for n := 0; running.Err() == nil; n++ {
 		pairs := make([]kv.Pair, ledgerBatch)
 		for round := range ledgerRounds {
@@ -77,7 +77,7 @@ func (l *Ledger) Write(ctx, running context.Context, bucket *client.Bucket, name
 }
 
 // write makes one call and records its outcome.
-func (l *Ledger) write(ctx context.Context, bucket *client.Bucket, pairs []kv.Pair) error {
+func (l *Ledger) write(ctx context.Context, bucket registers, pairs []kv.Pair) error {
 	ctx, cancel := context.WithTimeout(ctx, ledgerCall)
 	defer cancel()
 	err := bucket.SetMany(ctx, pairs)

@@ -33,9 +33,10 @@ type Route struct {
 	Name   string // the node that coordinates, the client's zone, or "any node"
 	Bucket *client.Bucket
 
-	// redis or http, if not nil, is used instead of Bucket.
-	redis *redisNode
-	http  *httpCaller
+	// redis, http or library, if not nil, is used instead of Bucket.
+	redis   *redisNode
+	http    *httpCaller
+	library *libraryCaller
 }
 
 // calls returns the interface that the task registers uses.
@@ -46,8 +47,14 @@ func (r Route) calls() registers {
 	if r.http != nil {
 		return r.http
 	}
+	if r.library != nil {
+		return r.library
+	}
 	return r.Bucket
 }
+
+// hasUpdates reports whether the route has batches of swaps and increments.
+func (r Route) hasUpdates() bool { return r.redis == nil && r.library == nil }
 
 // registers is a bucket, accessed by any protocol.
 type registers interface {

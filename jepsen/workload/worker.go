@@ -97,7 +97,7 @@ func (w *worker) call(untimed context.Context, route Route) error {
 		return w.set(ctx, route, many)
 	case n < 83:
 		return w.delete(ctx, route, many)
-	case n < 86 && route.redis == nil:
+	case n < 86 && route.hasUpdates():
 		swaps, operations, err := w.prepareSwaps(ctx, route, many)
 		if err != nil {
 			return err
@@ -105,7 +105,7 @@ func (w *worker) call(untimed context.Context, route Route) error {
 		return w.swapMany(untimed, route, swaps, operations)
 	case n < 91:
 		return w.swap(ctx, route, one[0])
-	case n < 94 && route.redis == nil:
+	case n < 94 && route.hasUpdates():
 		return w.incrementMany(ctx, route, w.counters.pick(w.rand, counterCount/2))
 	default:
 		return w.count(ctx, route, w.counters.pick(w.rand, 1)[0])
