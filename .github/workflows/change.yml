@@ -23,6 +23,7 @@ jobs:
           - style lint
           - test test-wasm crash jepsen
           - gateways console guests demo
+          - clients
           - upgrade pods deploy
           - test-slow
           - test-race
@@ -39,6 +40,8 @@ jobs:
         with:
           node-version: 26
       - run: git config --global --add safe.directory '*'
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
+        if: matrix.steps == 'clients'
       - id: go
         run: |
           {

@@ -30,6 +30,7 @@ jobs:
         with:
           node-version: 26
       - run: git config --global --add safe.directory '*'
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
       - run: apt-get update && apt-get install --yes zip
       - run: make check-vulnerabilities
       - run: make release VERSION="$RELEASE_VERSION" IMAGE="$RELEASE_IMAGE"

@@ -66,7 +66,7 @@ function trouble(err) {
 // invisible matches characters that are invisible, look like a space or an empty box, or change the direction of text.
 // That includes U+E080 to U+E0FF, the bytes of binary Redis keys. Joiners and variation selectors are part of emoji and
 // of some scripts, so they match only where they have no effect.
-const joiner = String.raw`[\u200c\u200d\ufe0e\ufe0f]`
+const joiner = String.raw`(?:\u200c|\u200d|\ufe0e|\ufe0f)`
 const invisible = new RegExp(String.raw`((?! |${joiner})[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]|(?<=^|[\0-\x7f\p{Script=Latin}])${joiner}(?!\u20e3))`, 'u')
 const invisibleInKey = new RegExp(`(^ | $|${invisible.source.slice(1)}`, 'u')
 

@@ -19,7 +19,7 @@ function storeDraft() {
 			sessionStorage.removeItem(draftName)
 			sessionStorage.setItem(draftName, JSON.stringify(draft))
 			return true
-		} catch {} // too large, or storage is turned off
+		} catch { /* too large, or storage is turned off */ }
 	}
 	return false
 }
@@ -28,7 +28,7 @@ function restoreDraft() {
 	let draft
 	try {
 		draft = JSON.parse(sessionStorage.getItem(draftName))
-	} catch {} // storage is turned off
+	} catch { /* storage is turned off */ }
 	if (!draft) return
 
 	const operation = document.querySelector(`[name=do][value=${draft.what}]`) // missing if the user has lost the right to write

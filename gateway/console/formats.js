@@ -58,7 +58,7 @@ function fieldsOf(bytes) {
 }
 
 // isBinary reports whether bytes are better shown as hex. Small integers, for example, are valid UTF-8.
-const isBinary = bytes => /[\x00-\x08\x0b\x0c\x0e-\x1f]/.test(textOf(bytes) ?? '\0')
+const isBinary = bytes => /[\x00-\x08\x0b\x0c\x0e-\x1f]/.test(textOf(bytes) ?? '\0') // eslint-disable-line no-control-regex -- it looks for them
 
 // toHex returns bytes as hex, with perLine bytes on each line.
 function toHex(bytes, perLine) {

@@ -169,7 +169,7 @@ export const swaps = [
     name: 'a lost swap is made all the same',
     make: (host) =>
       inAtomics('swap', (swap, cas, value) => {
-        const { bucket, key } = cas;
+        const { key } = cas;
         try {
           swap(cas, value);
         } catch (error) {

@@ -168,7 +168,7 @@ function findChromium() {
 			try {
 				accessSync(file, constants.X_OK)
 				return file
-			} catch {} // not in this folder
+			} catch { /* not in this folder */ }
 		}
 	}
 	throw new Error('chromium is missing: install it, or name a program like it in CHROMIUM')

@@ -1,6 +1,7 @@
 """What programs do with redis-py. The environment says whom to connect to, the argument
 what to do, as in common.js."""
 
+import contextlib
 import json
 import os
 import sys
@@ -13,7 +14,7 @@ nodes = [(host, int(port)) for host, port in (addr.split(":") for addr in os.env
 ca = os.environ.get("REDIS_CA")
 options = dict(
     username=os.environ.get("REDIS_USER"), password=os.environ.get("REDIS_SECRET"),
-    **(dict(ssl=True, ssl_ca_certs=ca) if ca else {}))
+    **({"ssl": True, "ssl_ca_certs": ca} if ca else {}))
 checks = 0
 
 
@@ -54,10 +55,8 @@ def everything():
         other.set("py:a", "changed")
         p.multi()
         p.set("py:a", "mine")
-        try:
+        with contextlib.suppress(redis.WatchError):
             check("lost lock", p.execute(), None)
-        except redis.WatchError:
-            pass
     check("lock", r.transaction(lambda p: p.multi() or p.set("py:a", "mine").get("py:a"), "py:a"), [True, b"mine"])
     check("several keys", r.pipeline().set("py:x", 1, ex=60).incr("py:y").incr("py:x").execute(), [True, 1, 2])
 
@@ -124,7 +123,7 @@ def swap(r, key):
 
 
 def count():
-    made, ended = {kind: dict(made=0, unknown=0, failed=0) for kind in ("incr", "lock")}, threading.Event()
+    made, ended = {kind: {"made": 0, "unknown": 0, "failed": 0} for kind in ("incr", "lock")}, threading.Event()
 
     def work(kind, increment):
         r = connect()

@@ -70,7 +70,7 @@ def lock_held_meanwhile():
 def unique_names():
     winners = []
     for n in range(30):
-        won = together(lambda i, r: r.msetnx({f"mail:{n}:{i}": i, f"login:{n}": i}))
+        won = together(lambda i, r, n=n: r.msetnx({f"mail:{n}:{i}": i, f"login:{n}": i}))
         winners.append((sum(won), one.exists(*(f"mail:{n}:{i}" for i in range(3)))))
     print("winners, and their addresses:", set(winners))
 

@@ -13,9 +13,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 pd.options.future.infer_string = False  # fastparquet cannot write the new type of strings
-options = dict(write_statistics=False, use_dictionary=False, compression="none")
+options = {"write_statistics": False, "use_dictionary": False, "compression": "none"}
 span = dt.timedelta(seconds=90)
-at = dt.datetime(2026, 7, 1, 12, tzinfo=dt.timezone.utc)
+at = dt.datetime(2026, 7, 1, 12, tzinfo=dt.UTC)
 
 
 def with_metadata(name, columns, metadata):

@@ -44,7 +44,7 @@ pq.write_table(pa.table({"key": ["a"], "value": [b"\xff"], "expires": pa.array([
 
 # The same 40 rows in each compression, page version and encoding.
 rows = pa.table({"id": [f"key{i}" for i in range(40)], "n": list(range(40)), "odd": [i % 2 == 1 for i in range(40)], "s": ["x"] * 40})
-options = dict(store_schema=False, write_statistics=False)
+options = {"store_schema": False, "write_statistics": False}
 for codec in ["snappy", "gzip", "brotli", "zstd", "lz4"]:
     pq.write_table(rows, f"rows-{codec}.parquet", compression=codec, **options)
 pq.write_table(rows, "rows-v1.parquet", compression="none", **options)
