@@ -9,7 +9,7 @@ ODD_KEYS = ["", ".", "..", "a//b", "a b+c%20?#&=", '"version":12', "line\nbreak\
 
 
 def test_values_are_text_or_bytes_and_stay_unparsed(b):
-    values = ["", "null", '{"value":1,"version":2}', "\ufeff12", "é🙂\n\\", b"", b"plain", bytes(range(256))]
+    values = ["", "null", '{"value":12345678901234567890}', "\ufeff12", "é🙂\n\\", b"", b"plain", bytes(range(256))]
     keys = [str(i) for i in range(len(values))]
     b.set_many(list(zip(keys, values, strict=True)))
     for key, value in zip(keys, values, strict=True):

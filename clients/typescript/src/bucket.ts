@@ -220,8 +220,8 @@ export class Bucket {
 
 /** The responses to all writes. */
 interface Written {
-  version?: string;
-  value?: string;
+  version?: number | string;
+  value?: number | string;
   deleted?: number;
 }
 

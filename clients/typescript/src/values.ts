@@ -18,7 +18,7 @@ export interface Found {
   value?: string;
   value_base64?: string;
   type?: string;
-  version: string;
+  version: number | string;
   ttl?: number;
   unread?: string;
 }
@@ -54,9 +54,9 @@ export class Entry {
   }
 }
 
-/** Parses a response. Versions and sums become strings, because JSON.parse would round them. */
+/** Parses a response. Versions and sums become strings if JSON.parse might round them. */
 export function parseExactly(text: string): unknown {
-  return JSON.parse(text.replace(/"(version|value)":(-?\d+)/g, '"$1":"$2"')); // within a string, a quote has a backslash
+  return JSON.parse(text.replace(/"(version|value)":(-?(?:\d{17,}|9\d{15}))/g, '"$1":"$2"')); // within a string, a quote has a backslash
 }
 
 export function show(given: unknown): string {
