@@ -96,14 +96,20 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		task.MustOverlap = r.cfg.Faults == nil && r.cfg.Length >= longRun
 		r.tasks[name] = task
 	case backupTask:
-		follower, err := r.cluster.NewFollower(ctx, r.cfg.S3Server)
-		if err != nil {
-			return err
-		}
-		task := workload.NewBackup(access, follower)
-		task.LongAbsences = !r.cfg.Clock
-		r.tasks[name] = task
+		return r.addBackup(ctx, access)
 	}
+	return nil
+}
+
+// addBackup creates the task backup.
+func (r *run) addBackup(ctx context.Context, access workload.Access) error {
+	follower, err := r.cluster.NewFollower(ctx, r.cfg.S3Server)
+	if err != nil {
+		return err
+	}
+	task := workload.NewBackup(access, follower)
+	task.LongAbsences = !r.cfg.Clock
+	r.tasks[backupTask] = task
 	return nil
 }
 

@@ -87,13 +87,16 @@ def test_a_shard_is_down(b, fault):
     later = [f"later{n}" for n in range(10_000)]  # the last hundred are in a second request
     with ThreadPoolExecutor() as threads:
         reading = threads.submit(b.using(timeout=SHORT).get_many, KEYS)
+        counting = threads.submit(b.using(timeout=8).increment, "{k0}n")
         with fails("unavailable") as error:
             b.using(timeout=8).set_many(dict.fromkeys(KEYS + later, "new"))
-    with fails("unavailable"):
-        reading.result()
+    for call in [reading, counting]:
+        with fails("unavailable"):
+            call.result()
 
     fault("heal")
     values = dict(zip(KEYS + later, texts(b.get_many(KEYS + later)), strict=True))
+    assert b.get("{k0}n") is None
     assert error.value.applied == [key for key in values if values[key] == "new"]
     assert error.value.not_applied == [key for key in values if values[key] != "new"]
     assert set(down + later[-100:]) <= set(error.value.not_applied)

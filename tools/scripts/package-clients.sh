@@ -16,7 +16,12 @@ rm -f "$into"/manykv-*.whl "$into"/manykv-*.tgz
 cp -R typescript/{src,package.json,tsconfig.json,README.md,LICENSE} "$work"
 chmod -R u=rwX,go=rX "$work"/*
 ln -s "$PWD/typescript/node_modules" "$work"
-(cd "$work" && npm pack --silent --pack-destination "$into")
+(
+	cd "$work"
+	npm run --silent prepare
+	npm pkg delete scripts devDependencies # npm warns users about a package with scripts
+	npm pack --silent --pack-destination "$into"
+)
 
 "${PYTHON:?}" -m pip wheel --quiet --no-index --no-deps --no-build-isolation --no-cache-dir --wheel-dir "$into" ./python
 basename "$into"/manykv-*.whl

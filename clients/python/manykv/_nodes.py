@@ -185,7 +185,7 @@ class Nodes:
 
         node, attempts, untrusted, pause = self._preferred, 0, 0, MIN_PAUSE
         while True:
-            cause = None
+            cause, problem = None, {}
             try:
                 response, body = self._attempt(node, request, headers, timeout, stream)
             except (OSError, http.client.HTTPException) as error:
@@ -203,15 +203,15 @@ class Nodes:
                 detail = problem.get("detail", f"{self._urls[node].netloc}: status {status}: {body[:80]!r}")
                 final = status < 500 or code == "no-space"
 
-            # A node calls the failed keys of a repetition unknown, so only a write that is in doubt is repeated as such.
-            if not request.in_doubt() and request.writes:
+            # A node calls the failed keys of a repeated batch unknown, so those that are not applied go in a new one.
+            if "applied" in problem and not request.in_doubt():
                 request.renew()
                 if IDEMPOTENCY_KEY in headers:
                     headers[IDEMPOTENCY_KEY] = os.urandom(16).hex()
-                # Full disks have no room for that key, and only deletions can make some.
-                if code == "no-space" and request.deletes and IDEMPOTENCY_KEY in headers:
-                    del headers[IDEMPOTENCY_KEY]
-                    continue
+            # Full disks have no room for that key, and only deletions can make some.
+            if code == "no-space" and request.deletes and not request.in_doubt() and IDEMPOTENCY_KEY in headers:
+                del headers[IDEMPOTENCY_KEY]
+                continue
 
             if not final:
                 attempts += 1

@@ -158,14 +158,14 @@ export class Nodes {
     while (!signal?.aborted) {
       const url = this.#urls[node];
       const attempt = new Attempt(() => Math.min(silenceMs + waitMs, deadline - performance.now()), signal);
-      let code: string, detail: string, final: boolean, cause: unknown;
+      let code: string, detail: string, final: boolean, cause: unknown, problem: Problem | undefined;
       try {
         await attempt.send(this.#fetch, url + call.path, { method, headers, body: write.body as RequestInit['body'] });
         const { ok, status } = attempt.response, pieces: string[] = [];
         if (!ok || !stream) for await (const piece of attempt.pieces('\n')) pieces.push(piece);
         if (ok) return { attempt, pieces, node };
 
-        const problem = parseProblem(pieces.join(''));
+        problem = parseProblem(pieces.join(''));
         write.note(problem, status);
         code = problem?.code ?? (status >= 500 ? 'unavailable' : 'invalid');
         detail = problem?.detail ?? `${url}: status ${status}: ${show(pieces.join(''))}`;
@@ -180,15 +180,15 @@ export class Nodes {
         final = untrusted === attempts + 1 && untrusted === this.#urls.length;
       }
 
-      // A node calls the failed keys of a repetition unknown, so only a write that is in doubt is repeated as such.
-      if (call.writes && !write.inDoubt) {
+      // A node calls the failed keys of a repeated batch unknown, so those that are not applied go in a new one.
+      if (problem?.applied !== undefined && !write.inDoubt) {
         write.renew();
         headers[IDEMPOTENCY_KEY] &&= crypto.randomUUID();
-        // Full disks have no room for that key, and only deletions can make some.
-        if (code === 'no-space' && call.deletes && headers[IDEMPOTENCY_KEY]) {
-          delete headers[IDEMPOTENCY_KEY];
-          continue;
-        }
+      }
+      // Full disks have no room for that key, and only deletions can make some.
+      if (code === 'no-space' && call.deletes && !write.inDoubt && headers[IDEMPOTENCY_KEY]) {
+        delete headers[IDEMPOTENCY_KEY];
+        continue;
       }
 
       if (final) fail(code, detail, cause);
