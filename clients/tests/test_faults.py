@@ -38,7 +38,8 @@ def test_a_resent_write_is_applied_once(b, fault):
 def test_broken_responses(b, cluster):
     endings = [
         lambda _: b"",
-        lambda response: response[:-3],
+        lambda response: response[:40],  # within the header
+        lambda response: response[:-12],
         lambda _: b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\nConnection: close\r\n\r\n<html>",
     ]
     b.set_many(dict.fromkeys(KEYS, "v" * 100))

@@ -245,7 +245,10 @@ class Nodes:
             if stream and response.head.status < 300:
                 return response, b""
             with closing(response):
-                return response, b"".join(response.chunks(timeout))
+                received = b"".join(response.chunks(timeout))
+            if not received and response.head.length is None:  # http.client takes a cut header for a whole response
+                raise ConnectionError("the response ended early")
+            return response, received
         except BaseException:
             request.note_unknown(request.sent)
             _hang_up(connection)
