@@ -67,7 +67,7 @@ func (r *run) addTask(ctx context.Context, name string) error {
 		r.tasks[name] = &workload.Sessions{Access: access, Limits: true}
 	case "writer":
 		access.Dial = func(ctx context.Context, node int) (*client.Client, error) {
-			return r.cluster.DialWithTimeout(ctx, node, workload.WriterTimeout)
+			return r.cluster.DialForAWhile(ctx, node, workload.WriterTimeout, workload.WriterLife)
 		}
 		r.tasks[name] = workload.NewSharedWriter(access)
 	case "retries":

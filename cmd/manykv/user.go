@@ -181,7 +181,11 @@ func changeUser(ctx context.Context, t *cli, verb, name string, do func(context.
 		err = fmt.Errorf("%s user %q: %w", verb, name, err)
 		switch {
 		case errors.Is(err, kv.ErrUnknown):
-			return exitcode.Hint(err, fmt.Sprintf("'manykv user list' shows what is stored, and 'manykv status' which nodes are missing; 'manykv user set %s --secret' replaces a secret that was not printed", name))
+			hint := "'manykv user list' shows what is stored, and 'manykv status' which nodes are missing"
+			if verb != "remove" {
+				hint += fmt.Sprintf("; 'manykv user set %s --secret' replaces a secret that was not printed", name)
+			}
+			return exitcode.Hint(err, hint)
 		case errors.Is(err, kv.ErrExists):
 			return exitcode.Hint(err, fmt.Sprintf("'manykv user set %s' changes it", name))
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"github.com/manykv/manykv/jepsen/vnet"
 	"github.com/manykv/manykv/kv"
 	"github.com/manykv/manykv/sharding"
+	"github.com/manykv/manykv/transport"
 )
 
 const (
@@ -309,6 +311,31 @@ func (c *Cluster) Dial(ctx context.Context, node int) (*client.Client, error) {
 
 // DialWithTimeout is Dial with another client.Config.Timeout.
 func (c *Cluster) DialWithTimeout(ctx context.Context, node int, timeout time.Duration) (*client.Client, error) {
+	return client.Open(ctx, c.clientConfig(node, timeout))
+}
+
+// DialForAWhile is DialWithTimeout for a client that loses its network for good after some time. That takes TCP, so with
+// only QUIC, the client stays connected.
+func (c *Cluster) DialForAWhile(ctx context.Context, node int, timeout, life time.Duration) (*client.Client, error) {
+	cfg, end := c.clientConfig(node, timeout), time.Now().Add(life)
+	if cfg.Carrier == string(transport.CarrierQUIC) {
+		return client.Open(ctx, cfg)
+	}
+
+	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := (&net.Dialer{Deadline: end}).DialContext(ctx, network, address)
+		if err == nil {
+			time.AfterFunc(time.Until(end), func() { _ = conn.Close() }) // the client may have closed it
+		}
+		return conn, err
+	}
+
+	ctx, cancel := context.WithDeadline(ctx, end)
+	defer cancel()
+	return client.Open(ctx, cfg)
+}
+
+func (c *Cluster) clientConfig(node int, timeout time.Duration) client.Config {
 	// After an outage, a client dials all its addresses. A run's hundred clients share one process and its handshakes.
 	const maxAddrs = 3
 	var addrs []string
@@ -320,7 +347,7 @@ func (c *Cluster) DialWithTimeout(ctx context.Context, node int, timeout time.Du
 	if node < AnyNode {
 		cfg.Zone = ZoneName(Beside(node))
 	}
-	return client.Open(ctx, cfg)
+	return cfg
 }
 
 // Dial opens a client with the certificates in a folder's certs.

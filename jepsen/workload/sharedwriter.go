@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,9 +17,9 @@ const (
 	// WriterTimeout is the client.Config.Timeout that SharedWriter needs. A Writer tries for twice
 	// as long, so elections make some of its writes fail.
 	WriterTimeout = 500 * time.Millisecond
-	// writerLife is the time after which a Writer's client is closed, so that writes fail even if
+	// WriterLife is the time after which a Writer's client must lose its network, so that writes fail even if
 	// the faults are mild.
-	writerLife = 5 * time.Second
+	WriterLife = 5 * time.Second
 	// writerUsers goroutines write at each multiple of writerPace, so that they share batches.
 	writerUsers, writerPace = 8, 200 * time.Millisecond
 )
@@ -66,12 +65,9 @@ func (s *SharedWriter) useWriter(ctx context.Context, n int) error {
 	if err != nil {
 		return unexplained(err)
 	}
-	closeClient := sync.OnceValue(one.Close)
-	timer := time.AfterFunc(writerLife, func() { _ = closeClient() }) // the call below returns its error
-	defer timer.Stop()
 	w := route.Bucket.NewWriter(client.WriterConfig{})
 	err = s.share(ctx, w, n)
-	return errors.Join(err, unexplained(w.Close()), closeClient())
+	return errors.Join(err, unexplained(w.Close()), one.Close())
 }
 
 // share has goroutines use the n-th Writer until one of them gets an error. The others complete

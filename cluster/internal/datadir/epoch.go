@@ -51,6 +51,7 @@ func (a *Applied) NoteUptimeEpoch(shard sharding.Shard, e Epoch) error {
 type BootTime struct {
 	Wall  int64 // Unix time in ms
 	Trust Trust
+	Step  int64 // while the trust is Brief: how far Wall is ahead of the boot's first reading
 }
 
 // Trust says what a BootTime rests on.
@@ -63,15 +64,18 @@ const (
 	Stable
 )
 
+// trustBits is the size of a Trust in its slot, where it follows the step.
+const trustBits = 8
+
 // BootTime returns what was last noted during this boot.
 func (a *Applied) BootTime() BootTime {
-	wall, trust := a.read(bootSlot)
-	return BootTime{Wall: int64(wall), Trust: Trust(trust)}
+	wall, rest := a.read(bootSlot)
+	return BootTime{Wall: int64(wall), Trust: Trust(rest & (1<<trustBits - 1)), Step: int64(rest >> trustBits)}
 }
 
 // NoteBootTime records the time of this boot for later processes.
 func (a *Applied) NoteBootTime(t BootTime) error {
-	return a.replace(bootSlot, uint64(t.Wall), uint64(t.Trust))
+	return a.replace(bootSlot, uint64(t.Wall), uint64(t.Step)<<trustBits|uint64(t.Trust))
 }
 
 // replace writes a slot, whatever it has.

@@ -37,9 +37,11 @@ func (r *Replica) loadClock(parent *Replica) {
 		return
 	}
 
-	epoch := r.cfg.Applied.WallEpoch(r.shard)
-	r.firstEpoch = epoch
-	if sameBoot := r.cfg.Applied.UptimeEpoch(r.shard); c.term > 0 && sameBoot.Term >= c.term {
+	epoch, sameBoot := r.cfg.Applied.WallEpoch(r.shard), r.cfg.Applied.UptimeEpoch(r.shard)
+	if savedSinceBoot := agree(epoch.Zero, r.cfg.Applied.BootTime().Wall+sameBoot.Zero); !savedSinceBoot {
+		r.earlierBoot = epoch
+	}
+	if c.term > 0 && sameBoot.Term >= c.term {
 		c.at = min(c.at, time.Duration(sameBoot.Zero+int64(c.base))*time.Millisecond)
 		r.polled.Store(c) // later stamps of this term may be old when they arrive
 		return
@@ -109,7 +111,7 @@ func (r *Replica) saveWallEpoch(epoch datadir.Epoch) error {
 	epoch.Zero += boot.Wall
 
 	// Shard time never outruns real time, so an earlier epoch means that the clocks are behind now, or were ahead.
-	wentBack := r.firstEpoch.Term > 0 && epoch.Zero < r.firstEpoch.Zero-maxWallDifference
+	wentBack := r.earlierBoot.Term > 0 && epoch.Zero < r.earlierBoot.Zero-maxWallDifference
 	doubtful := wentBack && boot.Trust != datadir.Stable
 	if err != nil || doubtful || !differ(epoch, r.cfg.Applied.WallEpoch(r.shard)) {
 		return err

@@ -210,6 +210,12 @@ func TestARebootIgnoresABriefStep(t *testing.T) {
 	const stable = 3*time.Minute + 5*time.Second
 	for name, before := range map[string]func(c *probedCluster){
 		"behind in a new cluster": func(c *probedCluster) { c.setClocks(-day) },
+		"ahead and back in a new cluster": func(c *probedCluster) {
+			c.restart(func() { c.setClocks(day) })
+			time.Sleep(5 * time.Second)
+			c.crash(c.all()...)
+			c.setClocks(0)
+		},
 		"ahead after stable clocks and a restart": func(c *probedCluster) {
 			time.Sleep(stable)
 			c.setClocks(day)

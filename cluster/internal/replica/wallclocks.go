@@ -93,7 +93,7 @@ func (w *wallClocks) now(read bootTimes) int64 {
 
 // settle takes a reading that rests on enough clocks, and returns the boot time with which to save epochs. It ignores
 // a step until that has lasted for stableAfter. While no reading has lasted that long, it keeps the latest one, which
-// makes no outage seem longer.
+// makes no outage seem longer, unless the clocks return to the first.
 func (w *wallClocks) settle(read bootTimes) (datadir.BootTime, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -116,8 +116,11 @@ func (w *wallClocks) settle(read bootTimes) (datadir.BootTime, error) {
 		w.boot = datadir.BootTime{Wall: read.latest, Trust: datadir.Brief}
 	case agree(read.latest, w.boot.Wall):
 		w.boot.Wall = read.latest
-	case w.boot.Trust == datadir.Brief:
-		w.boot.Wall = max(w.boot.Wall, read.latest)
+	case w.boot.Trust == datadir.Stable:
+	case agree(read.latest, w.boot.Wall-w.boot.Step):
+		w.boot.Wall, w.boot.Step = read.latest, 0
+	case read.latest > w.boot.Wall:
+		w.boot.Wall, w.boot.Step = read.latest, w.boot.Step+read.latest-w.boot.Wall
 	}
 
 	if saved := w.cfg.Applied.BootTime(); saved.Trust == w.boot.Trust && withinMargin(saved.Wall, w.boot.Wall) {

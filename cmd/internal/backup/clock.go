@@ -205,6 +205,14 @@ func (k *clock) set(ctx context.Context, from source, past Moment, note func(str
 		b, quorum = k.collect(ctx, from)
 	}
 	winner := b.winner(past.Time().Sub(k.now().Time()))
+
+	// Moments in the future could not be used again, so the nodes must be ahead of this machine for as long as any step needs.
+	for votes := 1; votes < stepAfter && winner != b[0] && winner.ahead > b[0].ahead && wait.For(ctx, votePause); votes++ {
+		if next, answered := k.collect(ctx, from); answered {
+			b, winner = next, next.winner(past.Time().Sub(k.now().Time()))
+		}
+	}
+
 	k.adjust(winner.ahead)
 	if winner != b[0] {
 		note(wrongWallClock(b[0].ahead - winner.ahead))

@@ -60,6 +60,18 @@ func TestWrongClocks(t *testing.T) {
 			s.start()
 			s.settle()
 		}},
+		{"the nodes are briefly ahead at the start", "", func(s *simulation) {
+			s.skew(week, 1, 2, 3)
+			s.start()
+			time.Sleep(30 * time.Second)
+			s.skew(0, 1, 2, 3)
+			s.settle()
+		}},
+		{"behind at the start", "168h0m0s behind", func(s *simulation) {
+			s.skew(-week, 0)
+			s.start()
+			s.settle()
+		}},
 		{"all jump briefly", "30s ahead", func(s *simulation) {
 			s.skew(30*time.Second, 0, 1, 2, 3)
 			time.Sleep(50 * time.Second)
