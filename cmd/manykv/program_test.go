@@ -232,7 +232,7 @@ func TestHelpAndVersionExitWith0(t *testing.T) {
 		{"import --help", "by default 8388608 bytes"},
 		{"server --help", "the largest allowed, 8MiB"},
 		{"help bucket create", "Create a bucket, a namespace"},
-		{"keys --help", "18446744073709551615"},
+		{"keys --help", "refuses its earlier cursors"},
 		{"incr --help", "incr stats visits -5"},
 		{"cas --help", "3 the key has another version"},
 		{"export --help", "The export of a spread bucket is not a snapshot"},

@@ -3,16 +3,23 @@
 package nemesis
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/manykv/manykv/client"
+	"github.com/manykv/manykv/coordinator"
 	"github.com/manykv/manykv/internal/wait"
 	"github.com/manykv/manykv/jepsen/testbed"
 )
 
 // Certificates are valid for a year, from an hour before they were issued.
 const furthestBehind, furthestAhead = 30 * time.Minute, 300 * 24 * time.Hour
+
+// smallestCommonError is the least by which all clocks are wrong together. A backup that starts then adopts a smaller error.
+const smallestCommonError = 2 * time.Minute
 
 // clockJump sets a node's wall clock ahead or back, and later corrects it.
 func (j *injection) clockJump() error {
@@ -46,10 +53,43 @@ func (j *injection) wrongRestart() error {
 	if err := j.hold(clockResource); err != nil {
 		return err
 	}
-	if err := j.holdAndKill(j.n.Nodes...); err != nil {
+	if err := j.holdNodes(j.n.Nodes...); err != nil {
 		return err
 	}
-	return j.withWrongClocks(j.n.Nodes, j.clockError(), j.startAfterOutage)
+	if !j.allKnowTheTime() {
+		return errTaken
+	}
+	if err := testbed.KillNodes(j.n.Nodes...); err != nil {
+		return err
+	}
+
+	by := j.clockError()
+	if by.Abs() < smallestCommonError {
+		by = smallestCommonError
+	}
+	return j.withWrongClocks(j.n.Nodes, by, j.startAfterOutage)
+}
+
+// allKnowTheTime waits until every replica has heard from a leader. One that has not done so since its reboot
+// must trust the wall clocks.
+func (j *injection) allKnowTheTime() bool {
+	const clockPoll = 1500 * time.Millisecond
+	leaderless := func(s coordinator.ShardStatus) bool { return s.Leader == "" }
+	unready := func(n client.Status) bool { return n.Err != nil || slices.ContainsFunc(n.Status.Shards, leaderless) }
+
+	ctx, cancel := context.WithTimeout(j.ctx, 2*electionTime)
+	defer cancel()
+	ready := 0
+	for range wait.Every(ctx, clockPoll) {
+		ready++
+		if nodes, err := j.n.Admin.Status(ctx); err != nil || slices.ContainsFunc(nodes, unready) {
+			ready = 0
+		}
+		if ready == 2 {
+			return true
+		}
+	}
+	return false
 }
 
 // stepAndReboot sets all wall clocks back shortly before all machines reboot. They return with the right time.
@@ -62,7 +102,7 @@ func (j *injection) stepAndReboot() error {
 		return err
 	}
 
-	err := j.withWrongClocks(j.n.Nodes, -between(j.rand, time.Minute, furthestBehind), func() error {
+	err := j.withWrongClocks(j.n.Nodes, -between(j.rand, smallestCommonError, furthestBehind), func() error {
 		wait.For(j.ctx, stepTime)
 		return testbed.KillNodes(j.n.Nodes...)
 	})

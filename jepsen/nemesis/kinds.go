@@ -157,7 +157,7 @@ func kinds() []kind {
 		{CrashPoint, needsPoints, 8, (*injection).crashPoint},
 		{ClockJump, needsClock, 3, (*injection).clockJump},
 		{ClockOutage, needsClock, 3, (*injection).clockOutage},
-		{WrongRestart, needsClock | needsCurrent, 2, (*injection).wrongRestart},
+		{WrongRestart, needsClock | needsCurrent | needsAdmin, 2, (*injection).wrongRestart},
 		{StepAndReboot, needsClock | needsCurrent, 2, (*injection).stepAndReboot},
 		{Sleep, needsClock | needsCurrent, 2, (*injection).sleep},
 		{CopiedDir, needsProgram, 3, (*injection).copiedDir},

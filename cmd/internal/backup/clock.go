@@ -37,6 +37,8 @@ const (
 	firstVoteAttempts = 3
 	// stepAfter is how many votes in a row the clock must lose before it steps.
 	stepAfter = 7
+	// maxPromptStep is how far the first vote may move the clock without being repeated.
+	maxPromptStep = time.Minute
 	// maxSlew is the largest gradual correction for each vote: ten times the drift of a poor crystal.
 	maxSlew = votePause / 1000
 	// repeatLead is how far ahead moments that will repeat become a gap. It exceeds the time until
@@ -206,8 +208,9 @@ func (k *clock) set(ctx context.Context, from source, past Moment, note func(str
 	}
 	winner := b.winner(past.Time().Sub(k.now().Time()))
 
-	// Moments in the future could not be used again, so the nodes must be ahead of this machine for as long as any step needs.
-	for votes := 1; votes < stepAfter && winner != b[0] && winner.ahead > b[0].ahead && wait.For(ctx, votePause); votes++ {
+	// Wrong moments spoil the archive for as long as the error is large. So a large one must last as long as any step.
+	doubtful := func() bool { return (winner.ahead - b[0].ahead).Abs() > maxPromptStep }
+	for votes := 1; votes < stepAfter && doubtful() && wait.For(ctx, votePause); votes++ {
 		if next, answered := k.collect(ctx, from); answered {
 			b, winner = next, next.winner(past.Time().Sub(k.now().Time()))
 		}
