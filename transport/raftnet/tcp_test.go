@@ -121,7 +121,7 @@ func TestClusterOverTCP(t *testing.T) {
 			return true
 		})
 		c.apply(50)
-		transports["n3"].faults.Heal()
+		transports["n3"].faults.Change(func(state *fault.State) { state.Isolated = nil })
 		took := c.await("n3 has all commands", func() bool {
 			for shard := uint32(1); shard < c.shards; shard++ {
 				if !c.settled(shard, 250) {
@@ -178,7 +178,7 @@ func TestSnapshotOverTCP(t *testing.T) {
 			return true
 		})
 		c.truncate("n1", "n2")
-		transports["n3"].faults.Heal()
+		transports["n3"].faults.Change(func(state *fault.State) { state.Isolated = nil })
 		took := c.await("n3 has all commands", func() bool { return c.settled(0, want+large) && c.settled(1, want) })
 		t.Logf("n3 had all commands %v after it was back", took)
 		c.apply(10)
