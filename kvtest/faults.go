@@ -113,8 +113,7 @@ func (c *Cluster) spreadCommits(ctx context.Context, n *cluster.Node) {
 // AdvanceTime shortens the TTL of every key by d. When it returns, the keys whose time is up have expired.
 // Every shard needs a majority of its nodes.
 //
-// Wall clocks and timeouts are not affected. But shards also forget old writes, so retry those of unknown
-// outcome first: after an hour, a retry may be applied a second time.
+// Wall clocks, timeouts and the retries of writes are not affected.
 func (c *Cluster) AdvanceTime(d time.Duration) {
 	c.t.Helper()
 	if d < 0 {

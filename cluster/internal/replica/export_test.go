@@ -64,8 +64,12 @@ func (r *Replica) Established() bool {
 	return group != nil && group.State() == raft.Leader && r.announced(group)
 }
 
-// SkipTime advances a leader's clock without an entry.
+// SkipTime lets time pass for a leader without an entry.
 func (r *Replica) SkipTime(d time.Duration) {
+	r.stamping.Lock()
+	defer r.stamping.Unlock()
+	r.lastStamp.made = r.lastStamp.made.Add(-d)
+
 	later := *r.termClock()
 	later.base += uint64(d.Milliseconds())
 	r.clock.Store(&later)
