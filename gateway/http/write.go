@@ -246,7 +246,7 @@ func (u *upload) write(batch []kv.Change) (err error) {
 
 	outcomes := outcomesOf(err, len(batch))
 	for i := range batch {
-		appliedAnyway := outcomes != nil && outcomes[i] == kv.OutcomeApplied
+		appliedAnyway := i < len(outcomes) && outcomes[i] == kv.OutcomeApplied
 		if batch[i].Do == kv.ChangeDelete && (err == nil || appliedAnyway) {
 			u.expired++
 		}
