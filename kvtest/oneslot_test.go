@@ -76,7 +76,7 @@ func TestOneSlotIsLostOnlyByChoice(t *testing.T) {
 	db := c.Bucket("db")
 	replace := func(with, wantFrom string, want kv.BucketOptions) {
 		t.Helper()
-		testkit.Must(t, cl.ReplaceBucket(ctx, "db", with, kv.ReplaceOptions{KeepAs: "old"}))
+		testkit.Must(t, cl.ReplaceBucket(ctx, "db", with, kv.ReplaceOptions{KeepAs: "old", MinPairs: "1"}))
 		wantOptions(t, cl, "db", want)
 		if from, _, err := db.Get(ctx, "from"); err != nil || string(from) != wantFrom {
 			t.Fatalf("the open bucket has the contents of %q, %v, want those of %q", from, err, wantFrom)
@@ -84,7 +84,7 @@ func TestOneSlotIsLostOnlyByChoice(t *testing.T) {
 	}
 	replace("one", "one", oneSlot)
 	testkit.Must(t, changeAcrossTags(t, db))
-	wantError(t, cl.ReplaceBucket(ctx, "db", "tagged", kv.ReplaceOptions{}), kv.ErrInvalid)
+	wantError(t, cl.ReplaceBucket(ctx, "db", "tagged", kv.ReplaceOptions{MinPairs: "1"}), kv.ErrInvalid)
 	replace("old", "db", tagged)
 	replace("old", "one", oneSlot)
 	replace("spread", "spread", spread)

@@ -65,6 +65,9 @@ func catalogueCalls(a *client.Client) []adminCall {
 		{name: "rename", do: func(ctx context.Context) error { return a.RenameBucket(ctx, "b", "other") }, want: kv.ErrBusy},
 		{name: "replace a bucket", do: func(ctx context.Context) error {
 			return a.ReplaceBucket(ctx, "b", "next", kv.ReplaceOptions{AllowEmpty: true})
+		}, want: kv.ErrUnavailable},
+		{name: "replace a bucket without counting", do: func(ctx context.Context) error {
+			return a.ReplaceBucket(ctx, "b", "next", kv.ReplaceOptions{AllowEmpty: true, MinPairs: "0"})
 		}, want: kv.ErrBusy},
 		{
 			name: "set a quota",
@@ -78,13 +81,13 @@ func catalogueCalls(a *client.Client) []adminCall {
 		},
 		{name: "back up a shard", do: func(ctx context.Context) error { return failure(a.ScanShard(ctx, 1)) }, want: kv.ErrUnavailable},
 		{name: "back up the catalogue", do: func(ctx context.Context) error { return failure(a.Catalogue(ctx)) }},
-		{name: "add the first user", do: func(ctx context.Context) error { return failure(a.AddUser(ctx, admin)) }},
+		{name: "add the first user", do: func(ctx context.Context) error { return failure(a.AddUser(ctx, admin)) }, want: kv.ErrUnknown},
 		{name: "add a user", do: func(ctx context.Context) error { return failure(a.AddUser(ctx, client.NewUser{Name: "ann"})) }},
 		{name: "list users", do: func(ctx context.Context) error { return failure(a.Users(ctx)) }},
 		{name: "change a user", do: func(ctx context.Context) error {
 			return failure(a.SetUser(ctx, "ann", client.UserChange{Grants: admin.Grants}))
 		}},
-		{name: "remove a user", do: func(ctx context.Context) error { return a.RemoveUser(ctx, "ann") }},
+		{name: "remove a user", do: func(ctx context.Context) error { return a.RemoveUser(ctx, "ann") }, want: kv.ErrUnknown},
 	}
 }
 

@@ -121,7 +121,7 @@ func (l *Library) watch(ctx, running context.Context, c *libraryCaller) error {
 	kinds := map[string]kv.EventKind{"set": kv.EventSet, "delete": kv.EventDelete, "reset": kv.EventReset, "ready": kv.EventReady}
 	err := c.driver.start(c.newCall(settleTime, "watch", object{"prefix": "chain-", "present": true}), func(a driverAnswer) {
 		if a.Event == nil {
-			fail(fmt.Errorf("the watch has ended: %w", a.Error))
+			fail(errors.New(fmt.Sprint("the watch has ended: ", a.Error))) // without its class, because no fault may end a watch
 		} else if kind, ok := kinds[a.Event.Type]; ok {
 			e := client.Event{Kind: kind, Key: a.Event.Key}
 			if a.Event.Entry != nil {
