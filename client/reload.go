@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,8 @@ var ErrTooFewPairs = reload.ErrTooFew
 // ReloadOptions are the options of Reload. The zero value deletes the old contents, and requires 90% of their pairs.
 type ReloadOptions struct {
 	kv.ReplaceOptions
+	// MinPairs is as in kv.ReplaceOptions, and takes precedence.
+	MinPairs string
 }
 
 // Reload replaces all contents of a bucket, as `manykv import --replace` does. It creates a temporary bucket with the same
@@ -34,6 +37,7 @@ type ReloadOptions struct {
 //
 // It needs the role admin for name, o.KeepAs and name+".load-*", which it checks before it calls fill.
 func (c *Client) Reload(ctx context.Context, name string, o ReloadOptions, fill func(load *Bucket) error) (err error) {
+	o.ReplaceOptions.MinPairs = cmp.Or(o.MinPairs, o.ReplaceOptions.MinPairs)
 	note := func(text string) {
 		c.cfg.Logger.Warn("an earlier load was not finished", "bucket", name, "detail", text)
 	}
