@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -144,9 +145,7 @@ func serveValidating(t testing.TB) *site {
 		if err := d.checkResponse(r, got); err != nil {
 			t.Errorf("%s %s gets %d %.200s, but the document says: %v", r.Method, r.URL, got.Code, got.Body, err)
 		}
-		for name, values := range got.Header() {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), got.Header())
 		w.WriteHeader(got.Code)
 		w.Write(got.Body.Bytes())
 	}))
