@@ -24,7 +24,7 @@ const (
 	maxPlans = 100
 	// maxWarming is how long a replacement keeps waiting for the nodes' caches. An answer within warmAnswer means that they are ready.
 	maxWarming, warmAnswer = time.Minute, time.Second
-	// estimateError divides an estimate to give the most by which it is too high.
+	// An estimate is too high by at most 1/estimateError of itself.
 	estimateError = 5
 )
 

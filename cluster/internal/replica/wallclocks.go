@@ -10,8 +10,8 @@ import (
 	"github.com/manykv/manykv/sharding"
 )
 
-// Every reading of a wall clock implies a time at which this machine booted. That time stays the same until somebody
-// sets the clock, so it shows both whether clocks agree and whether they have been stable.
+// Subtracting this machine's uptime from a wall clock gives its boot time. That changes only when the clock is set,
+// so it shows both whether clocks agree and whether they have been stable.
 
 const (
 	// wallReadingLasts is how long a peer's answer counts. It survives a few lost ones.

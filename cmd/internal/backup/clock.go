@@ -208,7 +208,7 @@ func (k *clock) set(ctx context.Context, from source, past Moment, note func(str
 	}
 	winner := b.winner(past.Time().Sub(k.now().Time()))
 
-	// Wrong moments spoil the archive for as long as the error is large. So a large one must last as long as any step.
+	// The larger a clock error, the longer it misdates the archive. So a large offset needs as many votes as a step.
 	doubtful := func() bool { return (winner.ahead - b[0].ahead).Abs() > maxPromptStep }
 	for votes := 1; votes < stepAfter && doubtful() && wait.For(ctx, votePause); votes++ {
 		if next, answered := k.collect(ctx, from); answered {
